@@ -84,6 +84,9 @@ pub struct Interface {
     pub name: String,
     /// Its MAC, in colon form.
     pub mac: String,
+    /// Other MACs that it sends from: those of a bond's ports.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub port_macs: Vec<String>,
     /// Its addresses with their prefix lengths.
     pub addresses: Vec<IpNetwork>,
     /// What forwards its traffic. Old speakers do not publish this; they use XDP.
@@ -102,9 +105,10 @@ pub struct Interface {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Forwarding {
-    /// The XDP program, which also answers ARP and neighbour solicitations.
+    /// Herald's programs, in either mode. They also answer ARP and neighbour solicitations.
     #[default]
-    Xdp,
+    #[serde(rename = "xdp")]
+    Programs,
     /// kube-proxy; the announcer answers from userspace.
     Off,
 }
@@ -133,9 +137,17 @@ impl Facts {
             match link.mac.filter(|_| is_usable) {
                 Some(mac) => {
                     let mac = mac.to_string();
+                    let port_macs = link.port_macs.iter().map(ToString::to_string).collect();
                     let (attachment, own_pods) = (None, false);
-                    let interface =
-                        Interface { name, mac, addresses, forwarding, attachment, own_pods };
+                    let interface = Interface {
+                        name,
+                        mac,
+                        port_macs,
+                        addresses,
+                        forwarding,
+                        attachment,
+                        own_pods,
+                    };
                     facts.interfaces.push(interface);
                 }
                 None => facts.unusable.push(Unusable { name, addresses }),
@@ -160,6 +172,12 @@ impl Interface {
     /// The MAC as octets.
     pub fn mac(&self) -> Option<[u8; 6]> {
         self.mac.parse::<MacAddr>().ok().map(|mac| mac.0)
+    }
+
+    /// All MACs that it sends from.
+    pub fn macs(&self) -> impl Iterator<Item = [u8; 6]> {
+        let ports = self.port_macs.iter().filter_map(|mac| mac.parse::<MacAddr>().ok());
+        self.mac().into_iter().chain(ports.map(|mac| mac.0))
     }
 
     /// Whether one of its networks contains the address.
@@ -191,9 +209,17 @@ mod tests {
 
     fn facts(name: &str, mac: &str, address: &str) -> Facts {
         let addresses = vec![address.parse().unwrap(), "fe80::1/64".parse().unwrap()];
-        let (name, mac, forwarding) = (name.into(), mac.into(), Forwarding::Xdp);
+        let (name, mac, forwarding) = (name.into(), mac.into(), Forwarding::Programs);
         let (attachment, own_pods) = (None, false);
-        let interfaces = vec![Interface { name, mac, addresses, forwarding, attachment, own_pods }];
+        let interfaces = vec![Interface {
+            name,
+            mac,
+            port_macs: vec![],
+            addresses,
+            forwarding,
+            attachment,
+            own_pods,
+        }];
         Facts { interfaces, ..Facts::default() }
     }
 
@@ -220,7 +246,7 @@ mod tests {
         };
         let read =
             |published: &str| Facts::decode(text(published).as_bytes()).interfaces[0].forwarding;
-        assert_eq!(read(""), Forwarding::Xdp);
+        assert_eq!(read(""), Forwarding::Programs);
         assert_eq!(read(r#","carrier":"off""#), Forwarding::Off);
     }
 
@@ -229,7 +255,7 @@ mod tests {
         let names = |change: fn(&mut herald_announcer::Link)| {
             let mut links = crate::fixture::links(1);
             change(links.by_name.get_mut("eth0").unwrap());
-            let served = ["eth0", "eth9"].map(|name| (name.to_owned(), Forwarding::Xdp));
+            let served = ["eth0", "eth9"].map(|name| (name.to_owned(), Forwarding::Programs));
             let facts = Facts::of(&links, &served.into());
             let usable: Vec<_> = facts.interfaces.into_iter().map(|it| it.name).collect();
             let unusable: Vec<_> = facts.unusable.into_iter().map(|it| it.name).collect();

@@ -126,7 +126,7 @@ pub fn links(n: u8) -> Links {
 
 /// The interface that every node serves.
 pub fn served() -> BTreeMap<String, Forwarding> {
-    BTreeMap::from([("eth0".to_owned(), Forwarding::Xdp)])
+    BTreeMap::from([("eth0".to_owned(), Forwarding::Programs)])
 }
 
 /// All sessions open; nothing claimed, nothing assigned.

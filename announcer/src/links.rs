@@ -16,7 +16,9 @@ use ipnetwork::IpNetwork;
 use rtnetlink::packet_core::NetlinkMessage;
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage};
-use rtnetlink::packet_route::link::{LinkAttribute, LinkFlags, LinkLayerType, LinkMessage};
+use rtnetlink::packet_route::link::{
+    InfoPortKind, LinkAttribute, LinkFlags, LinkInfo, LinkLayerType, LinkMessage,
+};
 use rtnetlink::sys::SocketAddr;
 use rtnetlink::{Handle, MulticastGroup};
 use tokio::sync::watch;
@@ -34,6 +36,8 @@ pub struct Link {
     pub index: u32,
     /// Its Ethernet address, if it is an Ethernet device.
     pub mac: Option<MacAddr>,
+    /// Of a bond: the other MACs that its ports have. In the modes balance-tlb and balance-alb it sends from them too.
+    pub port_macs: Vec<MacAddr>,
     /// The administrator wants it up.
     pub up: bool,
     /// There is a link to the other end. Never while the interface is down.
@@ -60,6 +64,7 @@ impl Link {
             name: name.into(),
             index,
             mac: Some(mac),
+            port_macs: Vec::new(),
             up: true,
             carrier: true,
             mtu: 1500,
@@ -165,6 +170,11 @@ async fn dump(handle: &Handle) -> Result<Links, Error> {
 fn read_links(links: &[LinkMessage], addresses: &[AddressMessage]) -> Links {
     let mut by_index: BTreeMap<u32, Link> =
         links.iter().filter_map(link).map(|link| (link.index, link)).collect();
+    for (bond, mac) in links.iter().filter_map(port_of_bond) {
+        if let Some(bond) = by_index.get_mut(&bond).filter(|bond| bond.mac != Some(mac)) {
+            bond.port_macs.push(mac);
+        }
+    }
     for message in addresses {
         // The interface was deleted before the links were listed. The event for this will follow.
         if let Some(link) = by_index.get_mut(&message.header.index)
@@ -182,6 +192,21 @@ fn read_links(links: &[LinkMessage], addresses: &[AddressMessage]) -> Links {
         by_name.insert(link.name.clone(), link);
     }
     Links { by_name }
+}
+
+/// The index of the bond whose port an interface is, and the port's MAC.
+fn port_of_bond(message: &LinkMessage) -> Option<(u32, MacAddr)> {
+    let (mut bond, mut is_port) = (None, false);
+    for attribute in &message.attributes {
+        match attribute {
+            LinkAttribute::Controller(index) => bond = Some(*index),
+            LinkAttribute::LinkInfo(info) => {
+                is_port = info.contains(&LinkInfo::PortKind(InfoPortKind::Bond))
+            }
+            _ => {}
+        }
+    }
+    Some((bond.filter(|_| is_port)?, link(message)?.mac?))
 }
 
 fn link(message: &LinkMessage) -> Option<Link> {
@@ -206,6 +231,7 @@ fn link(message: &LinkMessage) -> Option<Link> {
         name: name?,
         index: message.header.index,
         mac,
+        port_macs: Vec::new(),
         up: flags.contains(LinkFlags::Up),
         carrier: flags.contains(LinkFlags::LowerUp),
         mtu,

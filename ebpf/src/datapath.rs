@@ -7,9 +7,9 @@ mod attach;
 mod attachments;
 mod clsact;
 pub mod detach;
-pub mod device;
+mod device;
 mod digest;
-pub mod egress;
+pub mod direction;
 pub mod fill;
 pub mod filter_changes;
 mod flows;
@@ -24,6 +24,7 @@ pub mod occupant;
 mod programs;
 pub mod samples;
 mod services;
+pub mod tc;
 mod uplink;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,10 +41,12 @@ use herald_ebpf_common::{Reason, WHILE_SESSION};
 
 use self::attachments::Attachments;
 use self::digest::Digest;
+use self::direction::Direction;
 use self::flows::Flows;
 use self::lacking::Lacking;
 use self::map_access::{failed, reconcile, remove};
 use self::maps::Maps;
+use self::mode::Mode;
 use self::neighbourhood::Neighbourhood;
 use self::programs::Programs;
 use self::samples::Samples;
@@ -112,23 +115,29 @@ impl Datapath {
     ///
     /// [`Error::OwnBootClock`], or what the kernel refuses.
     pub fn open(pin_dir: &Path) -> Result<(Self, SessionFence), Error> {
-        Self::open_with(pin_dir, DRAIN)
+        Self::open_with(pin_dir, DRAIN, Mode::Native)
     }
 
     /// As [`Datapath::open`]; a slot whose backend changes, and one that an earlier process left
-    /// so, remembers its flows for `drain`.
+    /// so, remembers its flows for `drain`. With [`Mode::Tc`] no interface can get native XDP: its program is not loaded.
     ///
     /// # Errors
     ///
     /// As there.
-    pub fn open_with(pin_dir: &Path, drain: Duration) -> Result<(Self, SessionFence), Error> {
+    pub fn open_with(
+        pin_dir: &Path,
+        drain: Duration,
+        mode: Mode,
+    ) -> Result<(Self, SessionFence), Error> {
         fence::check_boot_clock()?;
+        // A card may have to keep it until its turn comes.
+        let mode = if pins::has_native(pin_dir) { Mode::Native } else { mode };
         let (pins, unpinned) = match pins::directory(pin_dir) {
             Ok(pins) => (pins, None),
             Err(error) => (pin_dir.join(common::PIN_FORMAT), Some(error.chain())),
         };
         let (mut maps, attachments) = match unpinned {
-            None => (Maps::open(&pins)?, Attachments::Pinned),
+            None => (Maps::open(&pins, mode)?, Attachments::Pinned),
             Some(_) => (Maps::unpinned()?, Attachments::Held(BTreeMap::new())),
         };
         let session = maps.take("SESSION", Array::try_from)?;
@@ -161,7 +170,7 @@ impl Datapath {
             drain,
             flows: unpinned.is_none().then(|| Flows::open(&pins)).transpose()?,
             samples: Some(Samples::open(&mut maps)?),
-            programs: maps.into_programs(&pins)?,
+            programs: maps.into_programs(&pins, mode)?,
             pins,
             attachments,
             unpinned,
@@ -363,10 +372,9 @@ impl Datapath {
     }
 
     fn write_neighbours(&mut self, picture: &Picture, lacking: &mut Lacking) -> Result<(), Error> {
-        let links = picture
-            .links
-            .iter()
-            .map(|(index, mac)| (*index, common::Link { mac: common::mac(*mac), reserved: 0 }));
+        let links = picture.links.iter().map(|(index, mac)| {
+            (*index, common::Link { mac: common::mac(*mac), flags: common::HAS_ONE_HOOK })
+        });
         reconcile("LINKS", &mut self.links, links.collect(), lacking)?;
         let peers = picture.peers.iter().map(|(mac, (v4, v6))| {
             let key = common::PeerKey { mac: common::mac(*mac), reserved: 0 };
@@ -449,13 +457,13 @@ impl Datapath {
         self.programs.xdp()
     }
 
-    /// The loaded tc egress program, for running it on packets of one's own.
+    /// A loaded tc program, for running it on packets of one's own.
     ///
     /// # Errors
     ///
     /// [`Error::Missing`].
-    pub fn egress_program(&mut self) -> Result<&mut SchedClassifier, Error> {
-        self.programs.egress()
+    pub fn tc_program(&mut self, direction: Direction) -> Result<&mut SchedClassifier, Error> {
+        self.programs.tc(direction)
     }
 
     fn write(&mut self, write: &Write) -> Result<(), Error> {

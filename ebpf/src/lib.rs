@@ -21,14 +21,14 @@ pub mod slots;
 pub mod tables;
 
 pub use datapath::detach::{Detached, Removed, detach};
-pub use datapath::device::may_lose_link;
-pub use datapath::egress::OtherProgram;
+pub use datapath::direction::Direction;
 pub use datapath::fill::Fill;
 pub use datapath::filter_changes::FilterChanges;
 pub use datapath::held_back::HeldBack;
 pub use datapath::mode::{Attached, Cause, Mode, Wanted};
-pub use datapath::occupant::Occupant;
+pub use datapath::occupant::{Occupant, is_occupied};
 pub use datapath::samples::{Samples, Taken};
+pub use datapath::tc::OtherProgram;
 pub use datapath::{Counter, DRAIN, Datapath};
 pub use error::Error;
 pub use fence::SessionFence;

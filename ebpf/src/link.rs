@@ -14,8 +14,6 @@ use std::path::Path;
 const BPF_OBJ_GET: libc::c_int = 7;
 const BPF_PROG_QUERY: libc::c_int = 16;
 const BPF_LINK_DETACH: libc::c_int = 34;
-/// linux/bpf.h, `enum bpf_attach_type`; Linux 6.6.
-const BPF_TCX_EGRESS: u32 = 47;
 /// Programs that one hook takes at most (`BPF_MPROG_MAX`, linux/bpf_mprog.h).
 const MOST: usize = 64;
 
@@ -56,13 +54,13 @@ pub(crate) fn detach(pin: &Path) {
     let _ = bpf(BPF_LINK_DETACH, &mut link.as_raw_fd());
 }
 
-/// The tcx programs at an interface's egress in the order in which they run: each one's number, and
+/// The tcx programs at one side of an interface in the order in which they run: each one's number, and
 /// its link's, which is 0 for a program attached without a link. `None` if the kernel has no tcx.
-pub(crate) fn tcx_egress(ifindex: u32) -> io::Result<Option<Vec<(u32, u32)>>> {
+pub(crate) fn tcx(ifindex: u32, attach_type: u32) -> io::Result<Option<Vec<(u32, u32)>>> {
     let (mut programs, mut links) = ([0_u32; MOST], [0_u32; MOST]);
     let mut query = Query {
         ifindex,
-        attach_type: BPF_TCX_EGRESS,
+        attach_type,
         query_flags: 0,
         attach_flags: 0,
         programs: programs.as_mut_ptr() as u64,

@@ -56,7 +56,15 @@ pub(crate) struct LinkPin {
 
 /// What links are, in the order in which they are taken off an interface: the fence, which the
 /// egress program has, is there for as long as anything answers for a VIP.
-pub(crate) const KINDS: [&str; 3] = ["xdp-native", "xdp-generic", "egress"];
+pub(crate) const KINDS: [&str; 4] = [NATIVE, GENERIC, "ingress", "egress"];
+pub(crate) const NATIVE: &str = "xdp-native";
+/// Only older versions attach it.
+pub(crate) const GENERIC: &str = "xdp-generic";
+
+/// Whether an earlier process has left native XDP on some interface.
+pub(crate) fn has_native(pin_dir: &Path) -> bool {
+    formats(pin_dir).iter().flat_map(|format| links(format)).any(|link| link.kind == NATIVE)
+}
 
 /// The pinned links of one format, in the order of [`KINDS`].
 pub(crate) fn links(directory: &Path) -> Vec<LinkPin> {

@@ -36,8 +36,8 @@ image:
 
 # Interfaces to announce on. By default those that have the nodes' addresses.
 interfaces: []
-# How traffic is carried: auto, own-pods, prefer-native, native, generic or off (then kube-proxy does it).
-# `herald speaker --help` explains them. Another mode for one interface: auto,eth1=generic
+# How traffic is carried: auto, own-pods, prefer-native, native, tc or off (then kube-proxy does it).
+# `herald speaker --help` explains them. Another mode for one interface: auto,eth1=prefer-native
 datapath: auto
 # The only loadBalancerClass to serve. By default also Services without a class.
 loadBalancerClass: ""

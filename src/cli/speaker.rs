@@ -71,15 +71,15 @@ pub struct SpeakerArgs {
     interface: Vec<String>,
     /// How traffic is carried: MODE, or INTERFACE=MODE for one interface; commas between several.
     ///
-    /// auto: native XDP, else generic, else off. A mode that loses packets is given up.
+    /// auto: the programs run at tc, which costs other traffic nothing; off if that loses packets.
     /// own-pods: as auto, for networks that refuse replies from another machine than the one that
     ///   was asked. The node that answers uses its own pods; without any, kube-proxy carries the traffic.
-    /// prefer-native: as auto, but native also on a veth whose other end is prepared for it.
-    /// native, generic: XDP in the driver, or in the network stack, or refuse to start.
-    /// off: no XDP. The speaker answers, and kube-proxy carries the traffic.
+    /// prefer-native: XDP in the driver where the interface takes it and loses nothing, else as auto.
+    /// native, tc: that mode, or refuse to start. (generic is an older name for tc.)
+    /// off: no programs. The speaker answers, and kube-proxy carries the traffic.
     ///
-    /// Native XDP is the fastest for Services, but costs large transfers of the node's other traffic
-    /// more than generic XDP on some cards.
+    /// Native XDP forwards the most small packets. But on many cards, virtio_net among them, it
+    /// slows all large transfers into the node.
     #[arg(
         long,
         value_name = "MODE",

@@ -16,7 +16,7 @@ use crate::cli::control;
 use crate::label::Named;
 use crate::reason::Reason;
 use crate::speaker::socket::{Answer, Ask};
-use crate::status::{Datapath, Election, InterfaceReason, Mode, Report, RetryReason, Vip};
+use crate::status::{Datapath, Election, InterfaceReason, Report, RetryReason, Vip};
 
 /// Hand a VIP over to another node, without losing a packet.
 ///
@@ -70,7 +70,7 @@ pub struct UndrainArgs {
     waiting: Waiting,
 }
 
-/// Try XDP in the driver again on this node.
+/// Try the mode again that this node has given up: XDP in the driver with --datapath prefer-native, else tc.
 ///
 /// For an interface in a slower mode, for example after a new firmware of the network card. The card may
 /// lose its link for a moment, so one node does it at a time: it hands its VIPs over before. Other nodes
@@ -78,10 +78,10 @@ pub struct UndrainArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  herald retry-native          # all interfaces that are not in native mode
+  herald retry-native          # all interfaces that are in a slower mode
   herald retry-native eth0
 
-Exit code 1, with the reason, if an interface does not carry traffic with XDP in its driver then.")]
+Exit code 1, with the reason, if an interface does not carry traffic in that mode then.")]
 pub struct RetryNativeArgs {
     /// The interface; without it, all of this node that are in a slower mode.
     interface: Option<String>,
@@ -191,7 +191,7 @@ pub fn undrain(args: &UndrainArgs) -> anyhow::Result<ExitCode> {
 /// If the speaker refuses, or it is not done in time.
 pub fn retry_native(args: &RetryNativeArgs) -> anyhow::Result<ExitCode> {
     let RetryNativeArgs { interface, waiting } = args;
-    let is_slower = |row: &&Datapath| row.mode != Mode::Native;
+    let is_slower = |row: &&Datapath| row.cause.is_some();
     let before: Vec<String> = match interface {
         Some(interface) => vec![interface.clone()],
         None => {
@@ -200,7 +200,7 @@ pub fn retry_native(args: &RetryNativeArgs) -> anyhow::Result<ExitCode> {
         }
     };
     let node = accepted(&waiting.run_dir, &Ask::RetryNative { interface: interface.clone() })?;
-    println!("{node} tries XDP in the driver when it is its turn");
+    println!("{node} tries again when it is its turn");
     let mut tried = Vec::new();
     waiting.until("its turn and the tests of other nodes", |report| {
         let rows = report.datapath.iter().filter(|row| before.contains(&row.interface));

@@ -84,15 +84,15 @@ impl Reachability {
 
 /// The MAC of that interface of a node that is in a network of `from`; one with XDP, if possible.
 fn reached_from(from: &Interface, theirs: &[Interface]) -> Option<Reached> {
-    if from.own_pods && from.forwarding == Forwarding::Xdp {
+    if from.own_pods && from.forwarding == Forwarding::Programs {
         return Some(Err(Unused::OnOtherNode));
     }
     let shared = theirs.iter().filter(|it| it.shares_network_with(from));
-    let interface = shared.min_by_key(|it| it.forwarding != Forwarding::Xdp)?;
+    let interface = shared.min_by_key(|it| it.forwarding != Forwarding::Programs)?;
     // A node without XDP cannot deliver what this node's program sends to it. If this node has no XDP
     // either, kube-proxy forwards everything.
     Some(match (interface.forwarding, from.forwarding) {
-        (Forwarding::Off, Forwarding::Xdp) => Err(Unused::NodeWithoutXdp),
+        (Forwarding::Off, Forwarding::Programs) => Err(Unused::NodeWithoutXdp),
         _ => interface.mac().ok_or(Unused::NoInterface),
     })
 }

@@ -9,18 +9,18 @@ use herald_ebpf::{Mode, Wanted};
 /// The mode asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Choice {
-    /// Native XDP, else generic, else off. Generic where the driver takes native XDP but does not
-    /// carry it: bonds, and the veth of a container.
+    /// At tc, else off.
     Auto,
-    /// As auto, but native XDP on a veth too, if its other end is prepared for it.
+    /// Native XDP where the interface takes it, else as auto.
     PreferNative,
     /// As auto, but no packets for pods on other nodes.
     OwnPods,
     /// XDP in the driver, or refuse to start.
     Native,
-    /// XDP in the stack, or refuse to start.
-    Generic,
-    /// No XDP: answer from userspace, kube-proxy carries the traffic.
+    /// At tc, or refuse to start.
+    #[value(alias = "generic")]
+    Tc,
+    /// No programs: answer from userspace, kube-proxy carries the traffic.
     Off,
 }
 
@@ -29,11 +29,16 @@ impl Choice {
     pub const fn wanted(self) -> Option<Wanted> {
         match self {
             Self::Native => Some(Wanted::Only(Mode::Native)),
-            Self::Generic => Some(Wanted::Only(Mode::Generic)),
-            Self::PreferNative => Some(Wanted::PreferNative),
-            Self::Auto | Self::OwnPods => Some(Wanted::Auto),
+            Self::Tc => Some(Wanted::Only(Mode::Tc)),
+            Self::PreferNative => Some(Wanted::Preferred(Mode::Native)),
+            Self::Auto | Self::OwnPods => Some(Wanted::Preferred(Mode::Tc)),
             Self::Off => None,
         }
+    }
+
+    /// Whether native XDP is asked for.
+    pub fn is_native(self) -> bool {
+        self.wanted().map(Wanted::mode) == Some(Mode::Native)
     }
 
     /// Whether packets that come in go to no pod on another node.
@@ -43,7 +48,7 @@ impl Choice {
 
     /// Whether the speaker must not start with another mode.
     pub const fn is_demanded(self) -> bool {
-        matches!(self, Self::Native | Self::Generic)
+        matches!(self, Self::Native | Self::Tc)
     }
 
     /// Whether the speaker may change the mode by itself.
@@ -83,9 +88,7 @@ impl FromStr for Choices {
                 None => (None, part),
             };
             let choice = Choice::from_str(mode, false).map_err(|_| {
-                format!(
-                    "{mode:?} is no mode: auto, own-pods, prefer-native, native, generic or off"
-                )
+                format!("{mode:?} is no mode: auto, own-pods, prefer-native, native, tc or off")
             })?;
             let before = match interface {
                 Some("") => return Err(format!("{part:?} names no interface")),
@@ -114,9 +117,9 @@ mod tests {
 
     #[test]
     fn an_interface_can_have_a_mode_of_its_own() {
-        use Choice::{Auto, Generic, Off, OwnPods};
-        assert_eq!(of("generic"), Ok([Generic, Generic]));
-        assert_eq!(of("eth1=generic"), Ok([Auto, Generic]));
+        use Choice::{Auto, Off, OwnPods, Tc};
+        assert_eq!(of("generic"), Ok([Tc, Tc]));
+        assert_eq!(of("eth1=tc"), Ok([Auto, Tc]));
         assert_eq!(of("off,eth1=auto"), Ok([Off, Auto]));
         assert_eq!(of("eth0=off,eth1=off"), Ok([Off, Off]));
         assert_eq!(of("eth0=own-pods"), Ok([OwnPods, Auto]));

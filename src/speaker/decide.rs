@@ -399,7 +399,7 @@ fn apart(current: &BTreeMap<ServiceName, Assignment>) -> BTreeMap<IpAddr, Arc<BT
 fn for_announcer(known: &Knowledge<'_>, announced: &ByVip) -> Announced {
     let answering = known.interfaces.iter().map(|(name, forwarding)| {
         let answering = match forwarding {
-            Forwarding::Xdp => Answering::Datapath,
+            Forwarding::Programs => Answering::Datapath,
             Forwarding::Off => Answering::Userspace,
         };
         (name.clone(), answering)

@@ -28,7 +28,7 @@ use crate::speaker::uplinks::{self, Uplinks};
 use crate::status::{self, InterfaceReason};
 
 pub use self::choose::choose;
-use self::cilium::Cilium;
+use self::cilium::{Cilium, Claim};
 use self::filters::Filters;
 
 /// The interfaces this speaker serves.
@@ -51,7 +51,7 @@ struct Served {
     /// The MTU it was attached with: a large one may be what is in the way of the driver's mode.
     mtu: u32,
     mode: Option<Mode>,
-    /// Why it is not native.
+    /// Why it is not in the wanted mode.
     why: Option<Why>,
     /// When its programs were attached, in seconds since boot; none without programs.
     attachment: Option<u32>,
@@ -59,7 +59,7 @@ struct Served {
     unreached: Option<(Unreached, BootTime)>,
 }
 
-/// Why an interface is not in native mode.
+/// Why an interface is not in the wanted mode.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Why {
     reason: InterfaceReason,
@@ -78,8 +78,8 @@ impl From<Cause> for Why {
         let reason = match cause {
             Cause::Refused(_) => InterfaceReason::DriverWithoutXdp,
             Cause::Bond => InterfaceReason::Bond,
-            Cause::Veth => InterfaceReason::Veth,
-            Cause::Kept => InterfaceReason::KeptAsFound,
+            Cause::Vlans => InterfaceReason::Vlans,
+            Cause::Occupied(_) => InterfaceReason::Occupied,
             Cause::Later => InterfaceReason::WaitsForTurn,
         };
         Self::new(reason, cause.to_string())
@@ -87,7 +87,7 @@ impl From<Cause> for Why {
 }
 
 impl Served {
-    /// Without XDP.
+    /// Without programs.
     fn off(link: Option<&Link>, why: Option<Why>) -> Self {
         let index = link.map(|link| link.index);
         let mtu = link.map_or(0, |link| link.mtu);
@@ -104,7 +104,7 @@ impl Served {
         self.why.as_ref().is_some_and(|why| why.reason == InterfaceReason::LeftToCilium)
     }
 
-    /// It gets native XDP when it is this node's turn.
+    /// It gets the wanted mode when it is this node's turn.
     fn waits(&self) -> bool {
         self.why.as_ref().is_some_and(|why| why.reason == InterfaceReason::WaitsForTurn)
     }
@@ -136,12 +136,13 @@ impl ServedInterfaces {
             bail!("--datapath names {name}, but the speaker serves: {}", interfaces.join(", "));
         }
         let mut asked = interfaces.iter().map(|name| choices.of(name));
+        let mode = if asked.clone().any(Choice::is_native) { Mode::Native } else { Mode::Tc };
         let (datapath, fence, off) = match asked.clone().all(|choice| choice == Choice::Off) {
             true => {
                 give_up(pin_dir);
                 (None, None, Some(asked_off()))
             }
-            false => match Datapath::open_with(pin_dir, drain) {
+            false => match Datapath::open_with(pin_dir, drain, mode) {
                 Ok((mut datapath, fence)) => {
                     if std::env::var_os(WITHOUT_TCX).is_some() {
                         datapath.leave_tcx_alone();
@@ -188,7 +189,6 @@ impl ServedInterfaces {
     /// Attaches anew where an interface was replaced by another of its name, where its MTU changed
     /// and a better mode may work now, and where somebody else's program was in the way.
     pub fn follow(&mut self, links: &Links) {
-        let is_ciliums = self.cilium.claim().is_some();
         let served: Vec<_> =
             self.served.iter().map(|(name, it)| (name.clone(), it.clone())).collect();
         for (name, before) in served {
@@ -200,8 +200,8 @@ impl ServedInterfaces {
                 }
                 Some(link)
                     if before.index != Some(link.index)
-                        || before.is_occupied()
-                        || before.is_ciliums() != is_ciliums =>
+                        || before.is_occupied() && !herald_ebpf::is_occupied(&name)
+                        || before.is_ciliums() != self.ciliums_claim(&name).is_some() =>
                 {
                     self.attach(link)
                 }
@@ -221,11 +221,18 @@ impl ServedInterfaces {
         self.cilium.claim() != before
     }
 
+    /// Why an interface is left to Cilium. At tc nothing is in the way of its XDP program, so doubt is no reason.
+    fn ciliums_claim(&self, name: &str) -> Option<Claim> {
+        self.cilium
+            .claim()
+            .filter(|claim| *claim == Claim::Options || self.choices.of(name).is_native())
+    }
+
     fn follow_uplinks(&mut self, links: &Links) {
         let Some(datapath) = &mut self.datapath else { return };
-        // Where no XDP program runs, kube-proxy carries everything, with its replies.
-        let has_xdp = self.served.values().any(|served| served.mode.is_some());
-        self.uplinks.follow(datapath, links, |it| !has_xdp || self.served.contains_key(it));
+        // Where no interface has programs, kube-proxy carries everything, with its replies.
+        let has_programs = self.served.values().any(|served| served.mode.is_some());
+        self.uplinks.follow(datapath, links, |it| !has_programs || self.served.contains_key(it));
     }
 
     /// Interfaces that are not served, and by which replies may leave, for status.
@@ -302,7 +309,7 @@ impl ServedInterfaces {
     /// Who carries each interface.
     pub fn forwarding(&self) -> BTreeMap<String, Forwarding> {
         let carrier = |served: &Served| match served.mode {
-            Some(_) => Forwarding::Xdp,
+            Some(_) => Forwarding::Programs,
             None => Forwarding::Off,
         };
         self.served.iter().map(|(name, served)| (name.clone(), carrier(served))).collect()
@@ -319,7 +326,7 @@ impl ServedInterfaces {
         self.datapath.as_mut()
     }
 
-    /// Why interfaces are not in native mode.
+    /// Why interfaces are not in the wanted mode.
     pub fn reasons(&self) -> Vec<(String, InterfaceReason)> {
         let row =
             |(name, served): (&String, &Served)| Some((name.clone(), served.why.as_ref()?.reason));
@@ -392,10 +399,11 @@ impl ServedInterfaces {
     }
 
     fn attach(&mut self, link: &Link) -> Served {
+        let claim = self.ciliums_claim(&link.name);
         let Some(datapath) = &mut self.datapath else {
             return Served::off(Some(link), self.off.clone());
         };
-        match (self.choices.of(&link.name).wanted(), self.cilium.claim()) {
+        match (self.choices.of(&link.name).wanted(), claim) {
             (Some(_), Some(claim)) => {
                 datapath.detach(&link.name);
                 let why = Why::new(InterfaceReason::LeftToCilium, claim.words());
@@ -415,24 +423,16 @@ impl ServedInterfaces {
     /// After a change of the MTU. Natively attached, nothing has to be done: the driver itself
     /// refuses an MTU that XDP cannot have.
     fn resized(&mut self, link: &Link, before: Served) -> Served {
-        let choice = self.choices.of(&link.name);
-        match (choice.wanted(), before.mode, &mut self.datapath) {
-            (Some(_), Some(Mode::Generic), Some(_))
-                if choice.is_free() && herald_ebpf::may_lose_link(&link.name) =>
-            {
-                let why = Some(Why::from(Cause::Later));
-                Served { mtu: link.mtu, why, ..before }
-            }
-            (Some(wanted), Some(Mode::Generic), Some(datapath)) if choice.is_free() => {
-                attached_as(link, datapath.improve(&link.name, wanted))
-            }
-            (_, None, Some(_)) => self.attach(link),
-            _ => Served { mtu: link.mtu, ..before },
+        let was_refused =
+            before.why.as_ref().is_some_and(|why| why.reason == InterfaceReason::DriverWithoutXdp);
+        match was_refused || before.mode.is_none() {
+            true => self.attach(link),
+            false => Served { mtu: link.mtu, ..before },
         }
     }
 }
 
-/// In the environment of a speaker: it attaches its egress program as on Linux before 6.6. For tests on a
+/// In the environment of a speaker: it attaches its programs as on Linux before 6.6. For tests on a
 /// newer one.
 const WITHOUT_TCX: &str = "HERALD_TEST_WITHOUT_TCX";
 
@@ -475,12 +475,7 @@ fn tell(detached: &[Detached]) {
 fn attached_as(link: &Link, result: Result<Attached, Error>) -> Served {
     match result {
         Ok(Attached { mode, cause }) => {
-            let asked_for =
-                || Why::new(InterfaceReason::AskedFor, "asked for by --datapath generic");
-            let why = match mode {
-                Mode::Native => None,
-                Mode::Generic => Some(cause.map_or_else(asked_for, Why::from)),
-            };
+            let why = cause.map(Why::from);
             let attachment = Some(herald_announcer::clock::boot_now().as_secs() as u32);
             Served { mode: Some(mode), attachment, ..Served::off(Some(link), why) }
         }

@@ -50,10 +50,10 @@ impl Unreached {
                 _,
             ) => return None,
             (Self::Path(PathFault::NotRestored), _) => (None, InterfaceReason::NotRestored),
-            (_, Mode::Native) => (Some(Mode::Generic), InterfaceReason::NotReachedNative),
+            (_, Mode::Native) => (Some(Mode::Tc), InterfaceReason::NotReachedNative),
             // It may be the network or a firewall: then the client's address is not worth losing.
-            (Self::Path(PathFault::Silent), Mode::Generic) => return None,
-            (_, Mode::Generic) => (None, InterfaceReason::NotReachedGeneric),
+            (Self::Path(PathFault::Silent), Mode::Tc) => return None,
+            (_, Mode::Tc) => (None, InterfaceReason::NotReachedTc),
         })
     }
 }
@@ -63,7 +63,7 @@ pub const fn is_by_tests(reason: InterfaceReason) -> bool {
     matches!(
         reason,
         InterfaceReason::NotReachedNative
-            | InterfaceReason::NotReachedGeneric
+            | InterfaceReason::NotReachedTc
             | InterfaceReason::NotRestored
     )
 }
@@ -101,20 +101,20 @@ mod tests {
     #[test]
     fn each_fault_leads_to_the_mode_that_helps() {
         use InterfaceReason as Why;
-        let generic = Some((Some(Mode::Generic), Why::NotReachedNative));
+        let tc = Some((Some(Mode::Tc), Why::NotReachedNative));
         let off = |why| Some((None, why));
         let table = [
-            (Unreached::Vips, generic, off(Why::NotReachedGeneric)),
-            (Unreached::Path(PathFault::NotForwarded), generic, off(Why::NotReachedGeneric)),
-            (Unreached::Path(PathFault::Silent), generic, None),
+            (Unreached::Vips, tc, off(Why::NotReachedTc)),
+            (Unreached::Path(PathFault::NotForwarded), tc, off(Why::NotReachedTc)),
+            (Unreached::Path(PathFault::Silent), tc, None),
             (Unreached::Path(PathFault::NoAnswer), None, None),
             (Unreached::Path(PathFault::ConnectionsRefused), None, None),
             (Unreached::Path(PathFault::RepliesRefused), None, None),
             (Unreached::Path(PathFault::NotRestored), off(Why::NotRestored), off(Why::NotRestored)),
         ];
-        for (unreached, from_native, from_generic) in table {
+        for (unreached, from_native, from_tc) in table {
             assert_eq!(unreached.next(Mode::Native), from_native, "{unreached:?}");
-            assert_eq!(unreached.next(Mode::Generic), from_generic, "{unreached:?}");
+            assert_eq!(unreached.next(Mode::Tc), from_tc, "{unreached:?}");
         }
     }
 

@@ -67,7 +67,7 @@ pub fn troubled() -> Report {
         datapath: vec![
             Datapath {
                 interface: "eth0".into(),
-                mode: Mode::Generic.into(),
+                mode: Mode::Tc.into(),
                 reason: Some("cannot attach herald_xdp to eth0: not supported".into()),
                 cause: Some(InterfaceReason::DriverWithoutXdp.into()),
                 fence: Some(Fence { arp: 3, advertisements: 1, solicitations: 0 }),
@@ -98,7 +98,7 @@ pub fn troubled() -> Report {
             Datapath { tests: vec![], ..native("eth2") },
             Datapath {
                 interface: "eth3".into(),
-                mode: Mode::Generic.into(),
+                mode: Mode::Tc.into(),
                 reason: Some("other nodes got no answer for VIPs in native mode".into()),
                 cause: Some(InterfaceReason::NotReachedNative.into()),
                 tests: tests(&[Some(None), Some(Some(PathFault::NotForwarded))]),

@@ -57,7 +57,7 @@ pub fn node_issue(report: &Report) -> Option<(String, Explained, String)> {
 }
 
 /// What else somebody has to know who asks why clients do not reach a Service: how old the state is by which
-/// this node goes, and which interfaces carry no traffic with native XDP. Each with its reason.
+/// this node goes, and which interfaces are not in the wanted mode. Each with its reason.
 pub fn circumstances(report: &Report) -> Vec<String> {
     let interfaces = report.datapath.iter().filter_map(interface);
     age_of_state(report).into_iter().chain(interfaces.map(|it| it.in_brief())).collect()
@@ -311,8 +311,9 @@ fn refused(node: &str, refusal: &Refusal) -> Issue {
 fn interface(datapath: &Datapath) -> Option<Issue> {
     let Datapath { interface, mode, cause, .. } = datapath;
     let what = match mode.known() {
-        Some(Mode::Generic) => format!("{interface} runs XDP in the network stack"),
-        _ => format!("{interface} carries no traffic with XDP"),
+        Some(Mode::Tc) => format!("{interface} runs the programs at tc"),
+        Some(Mode::Native) => format!("{interface} still runs XDP in the driver"),
+        _ => format!("{interface} runs no programs"),
     };
     let cause = cause.as_ref()?;
     let is_expected = cause.known().is_some_and(InterfaceReason::is_expected);

@@ -14,41 +14,35 @@ labels! {
     pub enum Mode {
         /// With XDP in the driver.
         Native = "native",
-        /// With XDP in the network stack: slower, but works with every driver.
-        Generic = "generic",
-        /// Without XDP: kube-proxy carries the traffic.
+        /// With the same programs at tc, which works on every interface and costs other traffic nothing.
+        Tc = "tc",
+        /// Without programs: kube-proxy carries the traffic.
         Off = "off",
     }
 }
 
 reasons! {
-    /// Why an interface does not carry traffic with XDP in its driver.
+    /// Why an interface is not in the mode that was asked for, or has no programs.
     pub enum InterfaceReason {
         /// The speaker was started with this mode (--datapath).
         AskedFor = "asked_for",
-        /// The driver refuses XDP programs. The network stack runs the same programs, which is slower.
+        /// The driver refuses XDP programs. The same programs run at tc.
         DriverWithoutXdp = "driver_without_xdp",
-        /// A bond would run the programs on each of its ports, which then answer one by one. The
-        /// network stack runs them, which is slower.
+        /// A bond would run XDP on each of its ports, which then answer one by one. The same programs run at tc.
         Bond = "bond",
-        /// A veth, as nodes have that are containers, can lose what XDP sends from its driver. The
-        /// network stack runs the programs, which is slower.
-        Veth = "veth",
-        /// A network card can lose its link for a moment when it gets XDP in its driver. So the nodes do
+        /// The card has VLANs, whose tags it may take off before XDP sees them. The same programs run at tc.
+        Vlans = "card_with_vlans",
+        /// A network card can lose its link for a moment when XDP in its driver comes or goes. So the nodes do
         /// that one after another, each after it gave its VIPs away, and this one waits for its turn.
         WaitsForTurn = "waits_for_its_turn",
-        /// The interface was in this mode before the speaker started. To try a better one would stop
-        /// its traffic for a moment.
-        KeptAsFound = "kept_as_found"
-            => "To try it all the same, run `herald retry-native` on the node.",
         /// Other nodes did not reach this node while XDP ran in the driver: the driver or the network
-        /// loses what the programs send. Now the network stack runs them, which is slower.
+        /// loses what the programs send. Now they run at tc.
         NotReachedNative = "not_reached_in_native_mode"
             => "A newer kernel or firmware of the network card may help. To try again, run `herald \
                 retry-native` on the node.",
-        /// Other nodes did not reach this node while XDP ran in the network stack either. Now
+        /// Other nodes did not reach this node while the programs ran at tc. Now
         /// kube-proxy carries the traffic.
-        NotReachedGeneric = "not_reached_in_generic_mode"
+        NotReachedTc = "not_reached_in_generic_mode"
             => "Look for a switch, a firewall or a source filter between the nodes. To try again, run \
                 `herald retry-native` on the node.",
         /// Replies left with the pod's address, because Herald's program at the interface's exit did
@@ -62,8 +56,8 @@ reasons! {
         /// The interface does not exist.
         Missing = "interface_missing"
             => "Create the interface, or correct --interface.",
-        /// Another XDP program has the interface, and Herald leaves it there. kube-proxy carries
-        /// the traffic.
+        /// Another XDP program has the interface, and Herald leaves it there. Herald's programs run at tc
+        /// and get what it passes on.
         Occupied = "other_xdp_program"
             => "Take the other program off. Herald notices that by itself.",
         /// Cilium has an XDP program of its own, and its agent would end at each start beside another one.
@@ -85,9 +79,8 @@ impl InterfaceReason {
             Self::AskedFor
                 | Self::DriverWithoutXdp
                 | Self::Bond
-                | Self::Veth
+                | Self::Vlans
                 | Self::WaitsForTurn
-                | Self::KeptAsFound
                 | Self::LeftToCilium
         )
     }
@@ -103,7 +96,7 @@ reasons! {
         IsNative = "already_native",
         /// The speaker was started with another mode (--datapath).
         AskedFor = "asked_for"
-            => "Start the speaker with --datapath auto.",
+            => "Start the speaker with --datapath prefer-native.",
         /// Cilium has an XDP program of its own there.
         LeftToCilium = "xdp_left_to_cilium"
             => "Switch it off: `loadBalancer.acceleration: disabled` in the values of Cilium's chart.",

@@ -9,15 +9,17 @@
 # for an architecture (x86_64, aarch64) is built with.
 set -euo pipefail
 
-# Name, package, architecture.
+# Name, package, architecture; after @ the suite, if that is not this machine's.
 kernels='
+5.10            linux-image-amd64            amd64@bullseye
+sid             linux-image-amd64            amd64@sid
 6.1             linux-image-amd64            amd64
 6.12            linux-image-6.12-amd64       amd64
 6.12-arm64      linux-image-6.12-arm64       arm64
 6.12-arm64-16k  linux-image-6.12-arm64-16k   arm64
 '
 # The drivers of the cards, what a node's uplink may be made of, and the way to talk to the machine.
-modules='virtio_pci virtio_net e1000e vmxnet3 bonding bridge 8021q veth sch_ingress cls_bpf virtio_console'
+modules='virtio_pci virtio_net e1000e vmxnet3 bonding bridge 8021q macvlan vxlan veth sch_ingress cls_bpf virtio_console'
 
 script=$(realpath "${BASH_SOURCE[0]}")
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/herald-testbed
@@ -63,7 +65,7 @@ install_emulators() {
     for name in "$@"; do
         architecture=$(kernel "$name")
         case ${architecture#* } in
-            amd64) command -v qemu-system-x86_64 >/dev/null || packages+=(qemu-system-x86) ;;
+            amd64*) command -v qemu-system-x86_64 >/dev/null || packages+=(qemu-system-x86) ;;
             arm64) command -v qemu-system-aarch64 >/dev/null || packages+=(qemu-system-arm) ;;
         esac
     done
@@ -75,9 +77,16 @@ install_emulators() {
 # Runs an apt command for one architecture, with lists and a cache of its own: the machine's
 # architectures, lists and packages stay as they are.
 apt_for() {
-    local architecture=$1 command=$2 state=$work/apt-$1
+    local architecture=${1%@*} suite=${1#*@} command=$2 state=$work/apt-$1 mirror
     shift 2
     mkdir -p "$state/state/lists/partial" "$state/cache/archives/partial"
+    if [ "$suite" != "$architecture" ]; then
+        # The machine's own mirror has the other suites too.
+        # shellcheck disable=SC2016
+        mirror=$(apt-get indextargets --no-release-info --format '$(REPO_URI)' | sed -n '\,/debian/$,p' | sed -n 1p)
+        echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $suite main" >"$state/sources.list"
+        set -- -o Dir::Etc::sourcelist="$state/sources.list" -o Dir::Etc::sourceparts=/dev/null "$@"
+    fi
     "apt-$command" -o APT::Architecture="$architecture" -o APT::Architectures="$architecture" \
         -o APT::Sandbox::User=root -o Dir::State="$state/state" -o Dir::State::status=/dev/null \
         -o Dir::Cache="$state/cache" "$@"
@@ -96,13 +105,19 @@ unpack() {
 # Makes a kernel's directory: the kernel, its release, and an archive (initramfs) with busybox and
 # the modules.
 fetch() {
-    local name=$1 package architecture release tree=$work/tree root=$work/root made=$work/made
+    local name=$1 package part architecture release tree=$work/tree root=$work/root made=$work/made
     read -r package architecture < <(kernel "$name")
     echo "fetching Linux $name (Debian, about 100 MB)"
     [ -d "$work/apt-$architecture" ] || apt_for "$architecture" get -qq update
     package=$(apt_for "$architecture" cache depends "$package" |
         sed -n 's/^ *Depends: \(linux-image-.*\)/\1/p')
-    unpack "$architecture" "$package" "$tree"
+    # Newer suites have the kernel and its modules in packages of their own, and below /usr.
+    for part in "$package" $(apt_for "$architecture" cache depends "$package" |
+        sed -n 's/^ *Depends: \(linux-\(binary\|modules\)-.*\)/\1/p'); do
+        unpack "$architecture" "$part" "$tree"
+    done
+    [ -e "$tree/lib" ] || ln -s usr/lib "$tree/lib"
+    architecture=${architecture%@*}
     [ -d "$work/busybox-$architecture" ] ||
         unpack "$architecture" busybox-static "$work/busybox-$architecture"
     release=${package#linux-image-}
@@ -112,7 +127,7 @@ fetch() {
     copy_modules "$tree/lib/modules/$release" "$root/lib/modules/$release"
     "$busybox" depmod -b "$root" "$release"
     (cd "$root" && find . | "$busybox" cpio -o -H newc 2>/dev/null) >"$made/base.cpio"
-    cp "$tree/boot/vmlinuz-$release" "$made/vmlinuz"
+    cp "$(find "$tree" -type f -name 'vmlinuz*' -print -quit)" "$made/vmlinuz"
     echo "$release" >"$made/release"
     chmod 755 "$made"
     mkdir -p "$directory"

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # Builds the release before the checked-out commit, for the test that upgrades from it and back:
-# the last tag before it, or the first commit that can be upgraded from. Keeps it in
+# the last tag before it, or the last commit that people ran without one. Keeps it in
 # ${XDG_CACHE_HOME:-~/.cache}/herald-testbed/ and says only what it does. With --directory it prints
 # where the result is: the program `herald` and the directory `manifests`. Needs what testbed/check
 # installs, and takes about seven minutes on two cores, once for each release.
 set -euo pipefail
 
-first=ec76a1fac96ffc19cc873b8b9a8136f53eba31ca
+first=1247563a5e01c61fb47c3a42b048a4e9991bd867
 repository=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/herald-testbed
 export PATH="$HOME/.cargo/bin:$PATH"

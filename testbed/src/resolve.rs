@@ -27,9 +27,18 @@ const PATIENCE: Duration = Duration::from_secs(10);
 ///
 /// If the question cannot be sent, or the router is not heard within 10 s.
 pub fn who_has(lab: &Lab, address: IpAddr) -> anyhow::Result<Vec<MacAddr>> {
+    who_has_with_tag(lab, address, &[])
+}
+
+/// As [`who_has`], with these octets behind the question's MACs.
+///
+/// # Errors
+///
+/// As there.
+pub fn who_has_with_tag(lab: &Lab, address: IpAddr, tag: &[u8]) -> anyhow::Result<Vec<MacAddr>> {
     let asker = host("c1").context("the lab has no c1")?;
     let router = host("r1").context("the lab has no r1")?.v4().into();
-    lab.netns(asker.name)?.inside(|| answers("eth0", asker.into(), address, router))
+    lab.netns(asker.name)?.inside(|| answers("eth0", asker.into(), address, router, tag))
 }
 
 /// As [`who_has`], but instead of the router's answer it waits for one about this address: a slow
@@ -40,7 +49,7 @@ pub fn who_has(lab: &Lab, address: IpAddr) -> anyhow::Result<Vec<MacAddr>> {
 /// As [`who_has`].
 pub fn who_has_beside(lab: &Lab, address: IpAddr, witness: IpAddr) -> anyhow::Result<Vec<MacAddr>> {
     let asker = host("c1").context("the lab has no c1")?;
-    lab.netns(asker.name)?.inside(|| answers("eth0", asker.into(), address, witness))
+    lab.netns(asker.name)?.inside(|| answers("eth0", asker.into(), address, witness, &[]))
 }
 
 /// As [`who_has`], on the second network, which the client must have joined; instead of the
@@ -52,7 +61,7 @@ pub fn who_has_beside(lab: &Lab, address: IpAddr, witness: IpAddr) -> anyhow::Re
 /// As [`who_has`].
 pub fn who_has_on_backbone(lab: &Lab, address: IpAddr, node: u8) -> anyhow::Result<Vec<MacAddr>> {
     let witness = backbone::address(node).into();
-    let ask = || answers(backbone::INTERFACE, backbone::GUEST, address, witness);
+    let ask = || answers(backbone::INTERFACE, backbone::GUEST, address, witness, &[]);
     lab.netns(backbone::GUEST_NAME)?.inside(ask)
 }
 
@@ -61,9 +70,12 @@ fn answers(
     asker: Questioner,
     address: IpAddr,
     witness: IpAddr,
+    tag: &[u8],
 ) -> anyhow::Result<Vec<MacAddr>> {
     let socket = PacketSocket::open(bpf::index(interface)?, libc::ETH_P_ALL)?;
-    socket.send(&question(asker, address))?;
+    let mut frame = question(asker, address);
+    frame.splice(12..12, tag.iter().copied());
+    socket.send(&frame)?;
     let mut answers = Vec::new();
     let end = clock::now() + PATIENCE;
     hear(&socket, &mut answers, None)?;

@@ -96,6 +96,11 @@ impl Scenario {
         self.environment.push((name, value));
     }
 
+    /// Has the speakers that are started from now on take native XDP, for which the lab's ports are prepared.
+    pub fn prefer_native(&mut self) {
+        self.set_environment("HERALD_DATAPATH", "prefer-native");
+    }
+
     /// The `herald` program that the speakers run.
     pub fn herald(&self) -> &Path {
         &self.herald
@@ -140,9 +145,7 @@ impl Scenario {
     fn bare_command(&self, name: &str, node: &str, state: &Path, run: &Path) -> Command {
         let mut command = Command::new(&self.herald);
         command.args(["speaker", "--node-name", name]);
-        // The lab's nodes hang on veths whose other ends are prepared, see `lab::pass`. A flag of the
-        // caller's counts for more.
-        command.env("HERALD_DATAPATH", "prefer-native").envs(self.environment.iter().copied());
+        command.envs(self.environment.iter().copied());
         command.arg("--state-dir").arg(state);
         command.arg("--run-dir").arg(run);
         command.arg("--pin-dir").arg(directory(node).join("bpf"));

@@ -72,7 +72,7 @@ pub struct FlowSum {
 pub struct Datapath {
     /// The interface.
     pub interface: String,
-    /// `native`, `generic` or `off`.
+    /// `native`, `tc` or `off`.
     pub mode: String,
     /// Why not better.
     pub reason: Option<String>,

@@ -45,9 +45,13 @@ pub struct HeldBackKey {
 pub struct Link {
     /// The interface's own MAC.
     pub mac: Mac,
-    /// No meaning; keeps the size explicit.
-    pub reserved: u16,
+    /// [`HAS_ONE_HOOK`].
+    pub flags: u16,
 }
+
+/// `Link::flags`: Herald has the interface at XDP or at tc, not at both. Not set while the mode changes, nor by
+/// speakers that know no tc mode.
+pub const HAS_ONE_HOOK: u16 = 1;
 
 /// Our interfaces that [`Node`] has room for.
 pub const NODE_LINKS: usize = 64;

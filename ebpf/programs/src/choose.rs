@@ -6,7 +6,6 @@
 //! and the former backend resets it.
 
 use aya_ebpf::maps::LruHashMap;
-use aya_ebpf::programs::XdpContext;
 use herald_ebpf_common::flow::Flow;
 use herald_ebpf_common::{
     Address, Backend, CLIENT_AFFINITY, FlowKey, IS_GONE, IS_LOCAL, LOCAL_SLOTS,
@@ -15,6 +14,7 @@ use herald_ebpf_common::{
 };
 
 use crate::elements::Elements;
+use crate::hook::Hook;
 use crate::maps::{self, BACKENDS, FLOWS, OPENING};
 use crate::packet::{ACK, RST, SYN, TCP_FLAGS, read, words};
 
@@ -107,7 +107,7 @@ const fn doubt(slot: Slot) -> u32 {
 /// has its transport header; `is_final` if a peer sent it, so that the backend must be here.
 #[inline(always)]
 pub fn backend(
-    ctx: &XdpContext,
+    ctx: &impl Hook,
     table: &'static ServiceTable,
     asked: &Asked,
     l4: Option<usize>,
@@ -119,7 +119,7 @@ pub fn backend(
 
 #[inline(always)]
 fn choice(
-    ctx: &XdpContext,
+    ctx: &impl Hook,
     table: &'static ServiceTable,
     asked: &Asked,
     l4: Option<usize>,
@@ -222,7 +222,7 @@ fn slot(part: &ServiceTable, hash: u32) -> Slot {
 
 /// The backend of a flow whose slot changed within the drain time.
 #[inline(always)]
-fn dirty(ctx: &XdpContext, slot: Slot, asked: &Asked, l4: Option<usize>) -> Option<u32> {
+fn dirty(ctx: &impl Hook, slot: Slot, asked: &Asked, l4: Option<usize>) -> Option<u32> {
     let sign = match l4 {
         Some(l4) => sign(ctx, asked.key.protocol, l4)?,
         None => Sign::Quoted,
@@ -290,26 +290,26 @@ pub fn remember(map: &LruHashMap<FlowKey, Remembered>, flow: &FlowKey, index: u3
 
 /// Whether a packet may begin its flow. One of UDP always may.
 #[inline(always)]
-pub fn may_open(ctx: &XdpContext, protocol: u8, l4: usize) -> bool {
+pub fn may_open(ctx: &impl Hook, protocol: u8, l4: usize) -> bool {
     protocol == protocol::UDP || opens(ctx, protocol, l4)
 }
 
 /// Whether a packet begins its flow for certain.
 #[inline(always)]
-pub fn opens(ctx: &XdpContext, protocol: u8, l4: usize) -> bool {
+pub fn opens(ctx: &impl Hook, protocol: u8, l4: usize) -> bool {
     matches!(sign(ctx, protocol, l4), Some(Sign::Opens))
 }
 
 /// Whether the client ends its connection without a word from the pod.
 #[inline(always)]
-pub fn resets(ctx: &XdpContext, protocol: u8, l4: usize) -> bool {
+pub fn resets(ctx: &impl Hook, protocol: u8, l4: usize) -> bool {
     protocol == protocol::TCP
         && read::<[u8; 2]>(ctx, l4 + TCP_FLAGS).is_some_and(|[_, flags]| flags & RST != 0)
 }
 
 /// Whether a packet begins its flow: a SYN without ACK (RFC 9293 3.5), an INIT (RFC 9260 5.1).
 #[inline(always)]
-fn sign(ctx: &XdpContext, protocol: u8, l4: usize) -> Option<Sign> {
+fn sign(ctx: &impl Hook, protocol: u8, l4: usize) -> Option<Sign> {
     // TCP's data offset and flags, or the type and flags of SCTP's first chunk.
     const DECISIVE: usize = TCP_FLAGS;
     const INIT: u8 = 1;

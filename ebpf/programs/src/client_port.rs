@@ -10,14 +10,15 @@
 //! Not with SCTP, whose checksum is a long way: there the last VIP answers. An ICMP error about such a
 //! reply reaches the pod with the client's own port; Linux keeps what it says of a path by address.
 
-use aya_ebpf::programs::XdpContext;
 use herald_ebpf_common::checksum::Change;
 use herald_ebpf_common::flow::fmix32;
 use herald_ebpf_common::parse::words;
 use herald_ebpf_common::{ReverseKey, ReverseValue, ServiceKey, protocol};
 
+use crate::hook::{Checksum, Hook};
 use crate::maps::{self, Unchanged};
 use crate::packet::{ACK, Ports, SYN, TCP_CHECKSUM, TCP_FLAGS, UDP_CHECKSUM, at_variable};
+use crate::reverse;
 
 /// How many ports are tried for one flow.
 const TRIES: u32 = 4;
@@ -31,21 +32,21 @@ const MOST: usize = 0x3fff;
 /// A function of its own, called when [`crate::ingress`] has returned: together they have more on the
 /// stack than Linux 6.1 allows.
 #[inline(never)]
-pub fn change(ctx: &XdpContext) -> u64 {
+pub fn change(ctx: &impl Hook) -> u64 {
     let Some(Unchanged { mut key, mut value, l4 }) = maps::unchanged() else { return 0 };
     let (own, at) = (key.client_port_be, l4 as usize & MOST);
     let flags = at_variable::<[u8; 2]>(ctx, at + TCP_FLAGS).filter(|_| key.protocol == TCP);
     // SAFETY: within the packet, see `at`.
     let opens = flags.is_some_and(|flags| unsafe { (*flags)[1] } & (SYN | ACK) == SYN);
-    let is_free = maps::reverse(&key).is_none_or(|known| is_past(&key, &known));
+    let is_free = reverse::get(&key).is_none_or(|known| is_past(&key, &known));
     if is_free && opens {
         return take(&key, &value);
     }
     value.client_port_be = own;
     for attempt in 0..TRIES {
         key.client_port_be = other(own, &value, attempt);
-        let known = maps::reverse(&key);
-        if known == Some(value) || known.is_none() && !is_free && maps::set_reverse(&key, &value) {
+        let known = reverse::get_and_keep(&key, || !opens);
+        if known == Some(value) || known.is_none() && !is_free && reverse::set(&key, &value) {
             return write(ctx, at, key.protocol, own, key.client_port_be);
         }
     }
@@ -58,8 +59,7 @@ pub fn change(ctx: &XdpContext) -> u64 {
 /// Gives the client's own port to the flow.
 #[inline(always)]
 fn take(key: &ReverseKey, value: &ReverseValue) -> u64 {
-    maps::forget_recent(key);
-    u64::from(maps::set_reverse(key, value))
+    u64::from(reverse::set(key, value))
 }
 
 /// Whether a flow is over that has the port: its connection has ended, or no Service has that VIP's port any
@@ -81,22 +81,16 @@ fn other(own: u16, asked: &ReverseValue, attempt: u32) -> u16 {
 }
 
 #[inline(always)]
-fn write(ctx: &XdpContext, l4: usize, protocol: u32, own: u16, new: u16) -> u64 {
+fn write(ctx: &impl Hook, l4: usize, protocol: u32, own: u16, new: u16) -> u64 {
     let is_udp = protocol == u32::from(protocol::UDP);
-    let offset = if is_udp { UDP_CHECKSUM } else { TCP_CHECKSUM };
-    let (Some(ports), Some(checksum)) =
-        (at_variable::<Ports>(ctx, l4), at_variable::<u16>(ctx, l4 + offset))
+    let offset = l4 + if is_udp { UDP_CHECKSUM } else { TCP_CHECKSUM };
+    let (Some(ports), Some(field)) =
+        (at_variable::<Ports>(ctx, l4), at_variable::<u16>(ctx, offset))
     else {
         return 0;
     };
-    // SAFETY: both lie within the packet, see `at`, and do not overlap; no other reference lives.
-    unsafe {
-        (*ports).source_be = new;
-        // As in `deliver`.
-        if !(is_udp && *checksum == 0) {
-            let sum = Change::none().half(own, new).apply(*checksum);
-            *checksum = if is_udp && sum == 0 { 0xffff } else { sum };
-        }
-    }
+    // SAFETY: within the packet, see `at`; no other reference lives.
+    unsafe { (*ports).source_be = new };
+    ctx.amend(Checksum { field, offset, is_udp }, Change::none(), (own, new));
     1
 }

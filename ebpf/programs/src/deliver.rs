@@ -1,27 +1,26 @@
 //! Destination NAT to a pod of this node, in place; checksums follow by what changed.
 
-use aya_ebpf::programs::XdpContext;
 use herald_ebpf_common::checksum::Change;
 use herald_ebpf_common::{
     Address, Backend, FROM_INSIDE, HAS_NEW_PODS, IS_LOCAL, Reason, ReverseKey, ReverseValue,
-    V4_MAPPED, mapped, protocol,
+    ServiceKey, V4_MAPPED, mapped, protocol,
 };
 
 use crate::choose::IN_DOUBT;
+use crate::hook::{Checksum, Hook};
 use crate::packet::{
     Ipv4, Ipv6, Ports, SCTP_LEN, TCP_CHECKSUM, UDP_CHECKSUM, Verdict, at, at_variable, drop, open,
     pass, read_variable, words,
 };
 use crate::request::Request;
-use crate::sctp;
-use crate::{choose, ends, maps};
+use crate::{choose, ends, maps, reverse, sctp};
 
 /// Gives a request to a pod; the reply's way back is remembered first. `flags` are those of the Service's
 /// table and [`IN_DOUBT`]; [`HAS_NEW_PODS`] only if the packet may be the stack's, and `SEEKS` only if another pod may
 /// have the flow.
 #[inline(always)]
 pub fn deliver(
-    ctx: &XdpContext,
+    ctx: &impl Hook,
     request: &Request,
     backend: &Backend,
     flags: u32,
@@ -42,7 +41,8 @@ pub fn deliver(
         port_be: asked.key.port_be,
         client_port_be: asked.client_port_be * is_reset,
     };
-    let known = maps::reverse(&reverse);
+    let known =
+        reverse::get_and_keep(&reverse, || !choose::opens(ctx, asked.key.protocol, request.l4));
     let is_over = known.is_some_and(|known| ends::is_over(&reverse, &known));
     // Or the pod knows another one by the client's port.
     let is_known = known.is_some_and(|known| {
@@ -67,7 +67,7 @@ pub fn deliver(
         }
         let is_kept = match is_port_in_use {
             true => maps::set_unchanged(&reverse, &value, request.l4),
-            false => maps::set_reverse(&reverse, &value),
+            false => reverse::set(&reverse, &value),
         };
         if !is_kept {
             // The reply would leave with the pod's address, which the client does not know.
@@ -91,33 +91,27 @@ pub fn needs_length(request: &Request, backend: &Backend) -> bool {
 
 /// Whether the packet is still to be finished.
 #[inline(always)]
-fn rewrite(ctx: &XdpContext, request: &Request, backend: &Backend) -> Option<bool> {
+fn rewrite(ctx: &impl Hook, request: &Request, backend: &Backend) -> Option<bool> {
     let ports = at::<Ports>(ctx, request.l4)?;
     let offset = match request.asked.key.protocol {
         protocol::TCP => TCP_CHECKSUM,
         protocol::UDP => UDP_CHECKSUM,
         _ => return rewrite_sctp(ctx, request, backend),
     };
-    let checksum = at::<u16>(ctx, request.l4 + offset)?;
-    let addresses = address(ctx, request.l3, request.is_v4, &backend.address)?;
-    // SAFETY: both lie within the packet, see `at`; no other reference lives.
-    unsafe {
-        let change = addresses.half((*ports).destination_be, backend.port_be);
-        (*ports).destination_be = backend.port_be;
-        let is_udp = request.asked.key.protocol == protocol::UDP;
-        // A UDP checksum of zero means none was computed (RFC 768); a computed zero is sent as
-        // all ones.
-        if !(is_udp && *checksum == 0) {
-            let new = change.apply(*checksum);
-            *checksum = if is_udp && new == 0 { 0xffff } else { new };
-        }
-    }
+    let offset = request.l4 + offset;
+    let field = at::<u16>(ctx, offset)?;
+    let addresses = destination(ctx, request.l3, request.is_v4, &backend.address)?;
+    let ServiceKey { port_be, protocol, .. } = request.asked.key;
+    // SAFETY: within the packet, see `at`; no other reference lives.
+    unsafe { (*ports).destination_be = backend.port_be };
+    let checksum = Checksum { field, offset, is_udp: protocol == protocol::UDP };
+    ctx.amend(checksum, addresses, (port_be, backend.port_be));
     Some(false)
 }
 
 /// As [`rewrite`]; SCTP's checksum covers no address.
 #[inline(always)]
-fn rewrite_sctp(ctx: &XdpContext, request: &Request, backend: &Backend) -> Option<bool> {
+fn rewrite_sctp(ctx: &impl Hook, request: &Request, backend: &Backend) -> Option<bool> {
     let (old, new) = (request.asked.key.port_be, backend.port_be);
     let is_unfinished = old != new;
     if is_unfinished {
@@ -135,7 +129,7 @@ fn rewrite_sctp(ctx: &XdpContext, request: &Request, backend: &Backend) -> Optio
 
 /// Octets behind a packet's IP headers, as those say, which leave some.
 #[inline(always)]
-fn length(ctx: &XdpContext, request: &Request) -> Option<u16> {
+fn length(ctx: &impl Hook, request: &Request) -> Option<u16> {
     let before = request.l4 - request.l3;
     let all = match request.is_v4 {
         true => u16::from_be(read_variable::<Ipv4>(ctx, request.l3)?.total_length_be) as usize,
@@ -147,9 +141,19 @@ fn length(ctx: &XdpContext, request: &Request) -> Option<u16> {
     Some((all - before) as u16)
 }
 
+/// As [`address`], of a packet whose transport checksum is left to the hook, or is in another fragment.
+#[inline(always)]
+pub fn destination(ctx: &impl Hook, l3: usize, is_v4: bool, to: &Address) -> Option<Change> {
+    let change = address(ctx, l3, is_v4, to)?;
+    if !is_v4 {
+        ctx.note_change(change);
+    }
+    Some(change)
+}
+
 /// Writes the destination address of the IP header; what the transport checksum must follow.
 #[inline(always)]
-pub fn address(ctx: &XdpContext, l3: usize, is_v4: bool, to: &Address) -> Option<Change> {
+pub fn address(ctx: &impl Hook, l3: usize, is_v4: bool, to: &Address) -> Option<Change> {
     if is_v4 {
         let ip = at_variable::<Ipv4>(ctx, l3)?;
         // SAFETY: within the packet, see `at`; no other reference lives.

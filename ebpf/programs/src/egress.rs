@@ -22,7 +22,7 @@ use crate::packet::{
     ETH_IPV4_BE, ETH_IPV6_BE, ETH_LEN, Ethernet, FIN, Ipv4, Ipv6, Ports, RST, SCTP_CHECKSUM,
     SCTP_LEN, SYN, TCP_CHECKSUM, TCP_FLAGS, UDP_CHECKSUM, tc_read, words,
 };
-use crate::{ends, sctp};
+use crate::{ends, reverse, sctp};
 
 /// What became of an outgoing packet.
 #[must_use]
@@ -119,7 +119,7 @@ pub fn give(ctx: &TcContext, reply: &Reply, notes_ends: bool) -> Restore {
         // leave within microseconds of each other.
         let vip = unsafe { words(&*vip) };
         (ReverseValue { vip, port_be: 0, client_port_be: 0 }, Reason::Restored)
-    } else if let Some(known) = maps::reverse(&reply.key) {
+    } else if let Some(known) = reverse::get_and_keep(&reply.key, || goes_on(ctx, reply)) {
         if notes_ends
             && reply.key.protocol == u32::from(protocol::TCP)
             && let Some([_, flags]) = tc_read::<[u8; 2]>(ctx, reply.l4 + TCP_FLAGS)
@@ -159,6 +159,14 @@ pub fn give(ctx: &TcContext, reply: &Reply, notes_ends: bool) -> Restore {
     }
 }
 
+/// Whether a reply is from the middle of a TCP connection. Of one to the pod's own address, only replies are seen.
+#[inline(always)]
+fn goes_on(ctx: &TcContext, reply: &Reply) -> bool {
+    reply.key.protocol == u32::from(protocol::TCP)
+        && tc_read::<[u8; 2]>(ctx, reply.l4 + TCP_FLAGS)
+            .is_some_and(|[_, flags]| flags & (SYN | FIN | RST) == 0)
+}
+
 /// What only one VIP's port can have asked for, when the flow's entry was evicted. For TCP alone:
 /// every other reply follows a request, which has just written the entry again.
 ///
@@ -186,7 +194,7 @@ fn by_port(ctx: &TcContext, reply: &Reply) -> Option<ReverseValue> {
     if flags & SYN != 0 {
         let port_be = reply.key.pod_port_be;
         let own = ReverseValue { vip: words(&reply.key.pod), port_be, client_port_be: 0 };
-        let _ = maps::set_reverse(&reply.key, &own);
+        let _ = reverse::set(&reply.key, &own);
         return None;
     }
     Some(ReverseValue { vip: words(&known.vip), port_be: known.port_be, client_port_be: 0 })

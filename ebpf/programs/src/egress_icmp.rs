@@ -12,8 +12,8 @@ use herald_ebpf_common::{Address, Reason, ReverseKey, ReverseValue, mapped, prot
 
 use crate::deliver::changed;
 use crate::egress::{IPV4_CHECKSUM, IPV6_SOURCE, Restore, store};
-use crate::maps;
 use crate::packet::{Ipv4, Ipv6, Ports, TCP_CHECKSUM, UDP_CHECKSUM, tc_read_variable, words};
+use crate::reverse;
 
 /// Octets before an error's quote (RFC 792, RFC 4443 3), and where its checksum is in them.
 const ICMP_LEN: usize = 8;
@@ -98,7 +98,7 @@ fn flow(
 /// Gives the quote the client's own view of its packet, if that went to a VIP.
 #[inline(always)]
 fn restore(ctx: &TcContext, quote: &Quote) -> Option<Restore> {
-    let known = maps::reverse(&quote.key)?;
+    let known = reverse::get(&quote.key)?;
     if known.vip == quote.key.pod {
         // A flow that is known to be the pod's own.
         return None;

@@ -3,13 +3,12 @@
 //! The entry of a connection that is over stays, because its last packets need it. It says so by naming the
 //! client's own port as the one that replies get, which changes nothing about them.
 
-use aya_ebpf::bindings::xdp_md;
-use aya_ebpf::programs::XdpContext;
 use herald_ebpf_common::parse::{usual_v4, usual_v6, words};
 use herald_ebpf_common::{ReverseKey, ReverseValue, mapped};
 
-use crate::maps;
+use crate::hook::Hook;
 use crate::packet::{ETH_IPV4_BE, ETH_IPV6_BE, Ethernet, InPlace, read};
+use crate::reverse;
 
 /// Whether an entry says that its connection is over.
 #[inline(always)]
@@ -23,11 +22,11 @@ pub fn is_over(key: &ReverseKey, known: &ReverseValue) -> bool {
 /// In a function of its own, and with a number, for the reasons of [`crate::ingress::ingress`].
 #[inline(never)]
 pub fn end(key: &ReverseKey) -> u64 {
-    let Some(known) = maps::reverse(key).filter(|known| known.client_port_be == 0) else {
+    let Some(known) = reverse::get(key).filter(|known| known.client_port_be == 0) else {
         return 0;
     };
     let over = ReverseValue { client_port_be: key.client_port_be, ..known };
-    maps::set_reverse(key, &over).into()
+    reverse::set(key, &over).into()
 }
 
 /// Takes in a packet that may open a flow to a pod's own address: the answer comes from there, although the client
@@ -35,20 +34,22 @@ pub fn end(key: &ReverseKey) -> u64 {
 ///
 /// In a function of its own, as [`end`].
 #[inline(never)]
-pub fn direct(ctx: *mut xdp_md) -> u64 {
+pub fn direct(ctx: impl Hook) -> u64 {
     // Or the compiler passes what it needs of the context, and the verifier no longer follows it.
-    let ctx = &XdpContext::new(core::hint::black_box(ctx));
+    let ctx = &core::hint::black_box(ctx);
     if let Some(key) = flow(ctx)
-        && maps::reverse(&key).is_some_and(|known| known.vip != key.pod)
+        && reverse::get(&key).is_some_and(|known| known.vip != key.pod)
+        // Or it may have been for a VIP when it came.
+        && ctx.is_first()
     {
-        maps::forget(&key);
+        reverse::forget(&key);
     }
     0
 }
 
 /// The flow of a usual packet to a pod's own address.
 #[inline(always)]
-fn flow(ctx: &XdpContext) -> Option<ReverseKey> {
+fn flow(ctx: &impl Hook) -> Option<ReverseKey> {
     let frame = InPlace(ctx);
     let (pod, client, ports, protocol) = match read::<Ethernet>(ctx, 0)?.ether_type_be {
         ETH_IPV4_BE => {

@@ -4,7 +4,6 @@
 //! It must decide exactly as [`crate::ingress`] would, or return `None`; then [`crate::ingress`]
 //! handles the packet from its start. Nothing is written before the decision.
 
-use aya_ebpf::programs::XdpContext;
 use herald_ebpf_common::checksum::Change;
 use herald_ebpf_common::flow::Flow;
 use herald_ebpf_common::parse;
@@ -17,23 +16,27 @@ use herald_ebpf_common::{
 use crate::choose::IN_DOUBT;
 use crate::elements::Elements;
 use crate::forward::from_peer;
-use crate::maps::{self, FLOWS, NODE, REVERSE4, SERVICES, SERVICES4};
+use crate::hook::{Checksum, Hook};
+use crate::maps::{self, FLOWS, NODE, SERVICES, SERVICES4};
 use crate::packet::{
     ACK, ETH_IPV4_BE, ETH_IPV6_BE, ETH_LEN, Ethernet, InPlace, Ipv4, Ipv6, Ports, RST, SYN,
     TCP_CHECKSUM, TCP_FLAGS, UDP_CHECKSUM, Verdict, at, pass, read, transmit, words,
 };
+use crate::reverse::{self, BRIEF4, REVERSE4};
 use crate::{choose, ends};
 
 /// Bits of the IP header's checksum, which differs from packet to packet: one in 64 has none of them.
 const REFRESHES: u16 = 63;
 /// No index: other clients know the pod as something else.
 const UNNOTED: u32 = u32::MAX;
+/// Beside a table's flags: the packet opens a connection.
+const BEGINS: u32 = IN_DOUBT >> 1;
 /// A MAC's bits of a word of eight octets.
 const MAC_BITS: u64 = 0xffff_ffff_ffff;
 
 /// What becomes of a packet, if the fast path can decide it.
 #[inline(always)]
-pub fn decide(ctx: &XdpContext) -> Option<Verdict> {
+pub fn decide(ctx: &impl Hook) -> Option<Verdict> {
     let ethernet = read::<Ethernet>(ctx, 0)?;
     match ethernet.ether_type_be {
         ETH_IPV4_BE => v4(ctx),
@@ -43,7 +46,7 @@ pub fn decide(ctx: &XdpContext) -> Option<Verdict> {
 }
 
 #[inline(always)]
-fn v4(ctx: &XdpContext) -> Option<Verdict> {
+fn v4(ctx: &impl Hook) -> Option<Verdict> {
     let frame = InPlace(ctx);
     let (ip, ports) = parse::usual_v4(&frame)?;
     let vip = ip.destination;
@@ -84,7 +87,7 @@ fn v4(ctx: &XdpContext) -> Option<Verdict> {
 }
 
 #[inline(always)]
-fn v6(ctx: &XdpContext) -> Option<Verdict> {
+fn v6(ctx: &impl Hook) -> Option<Verdict> {
     let frame = InPlace(ctx);
     let (ip, ports) = parse::usual_v6(&frame)?;
     let guess = maps::guess(ip.destination[3]);
@@ -121,7 +124,7 @@ fn v6(ctx: &XdpContext) -> Option<Verdict> {
 /// Gives a request to a pod here, as [`crate::deliver`] does.
 #[inline(always)]
 fn deliver(
-    ctx: &XdpContext,
+    ctx: &impl Hook,
     key: &ServiceKey4,
     (index, backend): (u16, &Backend),
     flags: u32,
@@ -129,9 +132,9 @@ fn deliver(
 ) -> Option<Verdict> {
     const L4: usize = ETH_LEN + size_of::<Ipv4>();
     let is_udp = key.protocol() == protocol::UDP;
-    let checksum = match is_udp {
-        true => at::<u16>(ctx, L4 + UDP_CHECKSUM)?,
-        false => at::<u16>(ctx, L4 + TCP_CHECKSUM)?,
+    let (field, offset) = match is_udp {
+        true => (at::<u16>(ctx, L4 + UDP_CHECKSUM)?, L4 + UDP_CHECKSUM),
+        false => (at::<u16>(ctx, L4 + TCP_CHECKSUM)?, L4 + TCP_CHECKSUM),
     };
     let tcp_flags = if is_udp { 0 } else { *tcp_flags(ctx)? };
     if tcp_flags & RST != 0 {
@@ -150,10 +153,10 @@ fn deliver(
         // flows that were not looked up for longest.
         let refreshes = (*ip).checksum & REFRESHES == 0;
         let is_noted = backend.flags & HAS_SEVERAL_NAMES == 0;
-        if !(is_noted && !refreshes && maps::is_recent(&reverse, index)) {
+        if !(is_noted && !refreshes && reverse::is_recent(&reverse, index)) {
             let index = if is_noted { u32::from(index) } else { UNNOTED };
             let begins = tcp_flags & (SYN | ACK) == SYN;
-            let flags = if begins { flags & !SEEKS } else { flags };
+            let flags = if begins { flags & !SEEKS | BEGINS } else { flags };
             if learn(&reverse, &value, flags, index) == 0 {
                 return None;
             }
@@ -162,10 +165,7 @@ fn deliver(
         (*ip).destination = pod;
         (*ip).checksum = change.apply((*ip).checksum);
         (*ports).destination_be = port_be;
-        if !(is_udp && *checksum == 0) {
-            let new = change.half(key.port_be(), port_be).apply(*checksum);
-            *checksum = if is_udp && new == 0 { 0xffff } else { new };
-        }
+        ctx.amend(Checksum { field, offset, is_udp }, change, (key.port_be(), port_be));
     }
     Some(pass(reason))
 }
@@ -177,18 +177,21 @@ fn deliver(
 /// of [`crate::ingress::ingress`].
 #[inline(never)]
 fn learn(reverse: &ReverseKey4, value: &ReverseValue4, flags: u32, index: u32) -> u64 {
+    let kept = REVERSE4.get_ptr(reverse);
     // SAFETY: an LRU element may be recycled while it is read; the worst is that the slow path looks again.
-    match REVERSE4.get_ptr(reverse).map(|known| unsafe { *known }) {
+    match kept.or_else(|| BRIEF4.get_ptr(reverse)).map(|known| unsafe { *known }) {
         Some(known) if known == *value => {}
         // The pod knows another flow by the client's port.
         Some(_) => return 0,
         None if choose::seeks(flags) && may_be_elsewhere(reverse, value, flags) => return 0,
         None if flags & FROM_INSIDE == 0 && maps::is_inside(&mapped(reverse.client())) => return 0,
-        None if REVERSE4.insert(reverse, value, 0).is_err() => return 0,
-        None => {}
+        None => return BRIEF4.insert(reverse, value, 0).is_ok().into(),
+    }
+    if kept.is_none() && (flags & BEGINS != 0 || REVERSE4.insert(reverse, value, 0).is_err()) {
+        return 1;
     }
     if index != UNNOTED {
-        maps::set_recent(reverse, index as u16);
+        reverse::set_recent(reverse, index as u16);
     }
     1
 }
@@ -214,7 +217,7 @@ fn may_be_elsewhere(reverse: &ReverseKey4, value: &ReverseValue4, flags: u32) ->
 
 /// The octet of a whole IPv4 packet without options that has TCP's flags.
 #[inline(always)]
-fn tcp_flags(ctx: &XdpContext) -> Option<&u8> {
+fn tcp_flags(ctx: &impl Hook) -> Option<&u8> {
     read::<u8>(ctx, ETH_LEN + size_of::<Ipv4>() + TCP_FLAGS + 1)
 }
 
@@ -232,12 +235,12 @@ fn hash(guess: Guess, client: &Address, ports: &Ports) -> u32 {
 /// There is no such part: the guess was wrong, unless it is the first, which every table has. Then the packet
 /// may ask a pod at its own address.
 #[inline(always)]
-fn not_for_vip(ctx: &XdpContext, chunk: u32, protocol: u8, l4: usize) -> Option<Verdict> {
+fn not_for_vip(ctx: &impl Hook, chunk: u32, protocol: u8, l4: usize) -> Option<Verdict> {
     if chunk != 0 {
         return None;
     }
     if choose::may_open(ctx, protocol, l4) {
-        let _ = ends::direct(ctx.ctx);
+        let _ = ends::direct(*ctx);
     }
     Some(pass(Reason::NotForVip))
 }
@@ -246,7 +249,7 @@ fn not_for_vip(ctx: &XdpContext, chunk: u32, protocol: u8, l4: usize) -> Option<
 /// a peer sent the frame here.
 #[inline(always)]
 fn backend(
-    ctx: &XdpContext,
+    ctx: &impl Hook,
     part: &ServiceTable,
     hash: u32,
     client: &Address,
@@ -256,8 +259,9 @@ fn backend(
     let &first = read::<u64>(ctx, 0)?;
     let &rest = read::<u32>(ctx, 8)?;
     let own = first & MAC_BITS;
-    let link = link(node, ctx.ingress_ifindex() as u32);
-    if link.ifindex != ctx.ingress_ifindex() as u32 || link.mac != own {
+    let ifindex = ctx.ifindex();
+    let link = link(node, ifindex);
+    if link.ifindex != ifindex || link.mac != own {
         return None;
     }
     let source = first >> 48 | u64::from(rest) << 16;
@@ -289,7 +293,7 @@ const fn delivered(is_final: bool) -> Reason {
 
 /// Sends the frame to the pod's node.
 #[inline(always)]
-fn send(ctx: &XdpContext, backend: &Backend) -> Option<Verdict> {
+fn send(ctx: &impl Hook, backend: &Backend) -> Option<Verdict> {
     let start = ctx.data();
     if start + size_of::<Ethernet>() > ctx.data_end() {
         return None;

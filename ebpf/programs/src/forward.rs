@@ -5,8 +5,6 @@
 //! on, so that two nodes whose tables differ for a moment cannot play ping-pong. The stack gets
 //! the packet after the NAT, so conntrack, the CNI and NetworkPolicy see client -> pod.
 
-use aya_ebpf::bindings::xdp_md;
-use aya_ebpf::programs::XdpContext;
 use herald_ebpf_common::checksum::Change;
 use herald_ebpf_common::parse::of_pieces;
 use herald_ebpf_common::{
@@ -19,6 +17,7 @@ use crate::choose::{self, Choice};
 use crate::decision::{Decision, decision};
 use crate::deliver::{self, deliver};
 use crate::elements::Elements;
+use crate::hook::Hook;
 use crate::maps::{self, BACKENDS, FRAGMENTS, LINKS, PEERS, SOURCES};
 use crate::packet::{
     Ethernet, Ipv4, Ipv6, Verdict, any, at, drop, open, pass, set_mac, transmit, words,
@@ -35,8 +34,8 @@ const STACKS: Remembered = Remembered { backend: u32::MAX, identity: 0 };
 /// What becomes of the request that was left, as [`Verdict::number`] has it; by [`decision`] if `is_decided`.
 /// A function of its own for the reasons of [`crate::ingress::ingress`].
 #[inline(never)]
-pub fn request(ctx: *mut xdp_md, is_decided: bool) -> u64 {
-    let ctx = &XdpContext::new(ctx);
+pub fn request(ctx: impl Hook, is_decided: bool) -> u64 {
+    let ctx = &ctx;
     let verdict = match request::left() {
         Some(request) => decide(ctx, &request, is_decided),
         None => pass(Reason::NoBackend),
@@ -45,7 +44,7 @@ pub fn request(ctx: *mut xdp_md, is_decided: bool) -> u64 {
 }
 
 #[inline(always)]
-fn decide(ctx: &XdpContext, request: &Request, is_decided: bool) -> Verdict {
+fn decide(ctx: &impl Hook, request: &Request, is_decided: bool) -> Verdict {
     let asked = request.asked;
     let Some(table) = maps::service(&asked.key) else {
         return pass(Reason::NotForVip);
@@ -136,7 +135,7 @@ fn decide(ctx: &XdpContext, request: &Request, is_decided: bool) -> Verdict {
 
 /// A fragment that is not its packet's first: it has no ports and follows the one that had.
 #[inline(always)]
-pub fn follow(ctx: &XdpContext, l3: usize, is_v4: bool, key: &FragmentKey) -> Verdict {
+pub fn follow(ctx: &impl Hook, l3: usize, is_v4: bool, key: &FragmentKey) -> Verdict {
     let Some(known) = FRAGMENTS.get_ptr(key) else {
         if maps::guess(key.vip[3]) != Guess::NONE {
             let _ = FRAGMENTS.insert(key, &STACKS, 0);
@@ -163,7 +162,7 @@ pub fn follow(ctx: &XdpContext, l3: usize, is_v4: bool, key: &FragmentKey) -> Ve
         };
     }
     // The transport checksum is in the first fragment and was right for all of them there.
-    match deliver::address(ctx, l3, is_v4, &backend.address) {
+    match deliver::destination(ctx, l3, is_v4, &backend.address) {
         Some(_) if is_final => pass(Reason::DeliveredFromPeer),
         Some(_) => pass(Reason::Delivered),
         None => pass(Reason::Truncated),
@@ -172,18 +171,18 @@ pub fn follow(ctx: &XdpContext, l3: usize, is_v4: bool, key: &FragmentKey) -> Ve
 
 /// The Ethernet header and our interface, if the frame is for our MAC.
 #[inline(always)]
-pub fn addressed(ctx: &XdpContext) -> Option<(&'static mut Ethernet, &'static Link)> {
+pub fn addressed(ctx: &impl Hook) -> Option<(&'static mut Ethernet, &'static Link)> {
     let ethernet = at::<Ethernet>(ctx, 0)?;
     // SAFETY: within the packet, see `at`; no other reference lives.
     let ethernet = unsafe { &mut *ethernet };
-    let own = maps::lookup(&LINKS, &(ctx.ingress_ifindex() as u32))?;
-    (own.mac == ethernet.destination).then_some((ethernet, own))
+    let own = maps::lookup(&LINKS, &(ctx.ifindex()))?;
+    (own.mac == ethernet.destination || ctx.is_for_host()).then_some((ethernet, own))
 }
 
 /// Sends a packet on to a pod's node, one hop older.
 #[inline(always)]
 pub fn send(
-    ctx: &XdpContext,
+    ctx: &impl Hook,
     l3: usize,
     is_v4: bool,
     backend: &Backend,
@@ -209,7 +208,7 @@ pub fn send(
 /// Takes one from the TTL or hop limit, as every forwarder must (RFC 1812 5.3.1, RFC 8200 3);
 /// false if there is none left to take.
 #[inline(always)]
-fn age(ctx: &XdpContext, l3: usize, is_v4: bool) -> Option<bool> {
+fn age(ctx: &impl Hook, l3: usize, is_v4: bool) -> Option<bool> {
     if is_v4 {
         let ip = at::<Ipv4>(ctx, l3)?;
         // SAFETY: within the packet, see `at`; no other reference lives.

@@ -1,13 +1,13 @@
 //! ICMP and ICMPv6 for a VIP: an error goes to the backend whose packet it quotes, or path MTU
 //! discovery would stall the flow; an echo request is answered by the holder.
 
-use aya_ebpf::programs::XdpContext;
 use herald_ebpf_common::checksum::Change;
 use herald_ebpf_common::{Address, Backend, IS_LOCAL, Reason, ServiceKey, mapped, protocol};
 
 use crate::choose::{self, Asked};
 use crate::deliver::{self, changed};
 use crate::forward::{addressed, from_peer, send};
+use crate::hook::Hook;
 use crate::maps;
 use crate::neighbour::{self, Claim, is_group};
 use crate::packet::{
@@ -51,7 +51,7 @@ struct Quote {
 }
 
 #[inline(always)]
-pub fn v4(ctx: &XdpContext, l3: usize, l4: usize) -> Verdict {
+pub fn v4(ctx: &impl Hook, l3: usize, l4: usize) -> Verdict {
     let (Some(ip), Some(icmp)) = (read::<Ipv4>(ctx, l3), read_variable::<Icmp>(ctx, l4)) else {
         return pass(Reason::Truncated);
     };
@@ -90,7 +90,7 @@ pub fn v4(ctx: &XdpContext, l3: usize, l4: usize) -> Verdict {
 }
 
 #[inline(always)]
-pub fn v6(ctx: &XdpContext, l3: usize, l4: usize) -> Verdict {
+pub fn v6(ctx: &impl Hook, l3: usize, l4: usize) -> Verdict {
     let (Some(ip), Some(icmp)) = (read::<Ipv6>(ctx, l3), read_variable::<Icmp>(ctx, l4)) else {
         return pass(Reason::Truncated);
     };
@@ -130,7 +130,7 @@ fn is_one_of(kind: u8, kinds: &[u8; 4]) -> bool {
 }
 
 #[inline(always)]
-fn error(ctx: &XdpContext, quote: &Quote) -> Verdict {
+fn error(ctx: &impl Hook, quote: &Quote) -> Verdict {
     let Some(table) = maps::service(&quote.asked.key) else {
         return pass(Reason::NotForVip);
     };
@@ -164,7 +164,7 @@ fn error(ctx: &XdpContext, quote: &Quote) -> Verdict {
 /// quoted: a stack or a filter that verifies it would take the error for a forged one. Not so
 /// SCTP's: it covers the whole packet, of which only a part is quoted, so no receiver checks it.
 #[inline(always)]
-fn rewrite(ctx: &XdpContext, quote: &Quote, backend: &Backend) -> Option<()> {
+fn rewrite(ctx: &impl Hook, quote: &Quote, backend: &Backend) -> Option<()> {
     let (vip_port_be, port_be) = (quote.asked.key.port_be, backend.port_be);
     let icmp = at_variable::<Icmp>(ctx, quote.l4)?;
     let ports = at_variable::<Ports>(ctx, quote.ports)?;
@@ -208,7 +208,7 @@ fn rewrite(ctx: &XdpContext, quote: &Quote, backend: &Backend) -> Option<()> {
 
 /// The quoted packet's transport checksum, if that much of it is quoted.
 #[inline(always)]
-fn transport_checksum(ctx: &XdpContext, quote: &Quote) -> Option<*mut u16> {
+fn transport_checksum(ctx: &impl Hook, quote: &Quote) -> Option<*mut u16> {
     let offset = match quote.asked.key.protocol {
         protocol::TCP => TCP_CHECKSUM,
         protocol::UDP => UDP_CHECKSUM,
@@ -222,7 +222,7 @@ fn transport_checksum(ctx: &XdpContext, quote: &Quote) -> Option<*mut u16> {
 }
 
 #[inline(always)]
-fn echo_v4(ctx: &XdpContext, l3: usize, l4: usize) -> Verdict {
+fn echo_v4(ctx: &impl Hook, l3: usize, l4: usize) -> Verdict {
     let (Some(ip), Some(icmp)) = (at::<Ipv4>(ctx, l3), at_variable::<Icmp>(ctx, l4)) else {
         return pass(Reason::Truncated);
     };
@@ -247,7 +247,7 @@ fn echo_v4(ctx: &XdpContext, l3: usize, l4: usize) -> Verdict {
 }
 
 #[inline(always)]
-fn echo_v6(ctx: &XdpContext, l3: usize, l4: usize) -> Verdict {
+fn echo_v6(ctx: &impl Hook, l3: usize, l4: usize) -> Verdict {
     let (Some(ip), Some(icmp)) = (at::<Ipv6>(ctx, l3), at_variable::<Icmp>(ctx, l4)) else {
         return pass(Reason::Truncated);
     };
@@ -272,13 +272,13 @@ fn echo_v6(ctx: &XdpContext, l3: usize, l4: usize) -> Verdict {
 }
 
 #[inline(always)]
-fn is_held(ctx: &XdpContext, address: Address) -> bool {
-    matches!(neighbour::claim(address, ctx.ingress_ifindex() as u32), Claim::Valid)
+fn is_held(ctx: &impl Hook, address: Address) -> bool {
+    matches!(neighbour::claim(address, ctx.ifindex()), Claim::Valid)
 }
 
 /// Back to who sent the frame, if it was sent to us alone.
 #[inline(always)]
-fn turn_back(ctx: &XdpContext) -> Option<()> {
+fn turn_back(ctx: &impl Hook) -> Option<()> {
     let (ethernet, own) = addressed(ctx)?;
     if is_group(&ethernet.source) {
         return None;

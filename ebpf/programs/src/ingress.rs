@@ -1,11 +1,10 @@
 //! Parses a packet with `herald_ebpf_common::parse` and calls the part that handles its kind. Must
 //! stay cheap for packets that are not for a VIP: they are most of a node's traffic.
 
-use aya_ebpf::bindings::xdp_md;
-use aya_ebpf::programs::XdpContext;
 use herald_ebpf_common::parse::{self, Transport, Ways};
 use herald_ebpf_common::{FragmentKey, Reason};
 
+use crate::hook::Hook;
 use crate::packet::{InPlace, Verdict, any, open, pass};
 use crate::{forward, icmp, neighbour, request};
 
@@ -14,13 +13,13 @@ use crate::{forward, icmp, neighbour, request};
 /// A function of its own, so that the fast path does not carry its stack; it returns a number
 /// because the verifier refuses what a function that returns nothing leaves in its register.
 #[inline(never)]
-pub fn ingress(ctx: *mut xdp_md) -> u64 {
-    let ctx = &XdpContext::new(ctx);
+pub fn ingress(ctx: impl Hook) -> u64 {
+    let ctx = &ctx;
     // What the caller does then is the same for all reasons.
     any(ctx, parse::walk(&InPlace(ctx), InPlace(ctx)).number())
 }
 
-impl Ways for InPlace<'_> {
+impl<H: Hook> Ways for InPlace<'_, H> {
     type Verdict = Verdict;
 
     #[inline(always)]

@@ -1,5 +1,5 @@
-//! Herald's programs in the kernel: `herald_xdp` on each announced interface's ingress and
-//! `herald_egress` on its tc egress. Compiled for `bpfel-unknown-none`; loaded by `herald-ebpf`.
+//! Herald's programs in the kernel: `herald_ingress` ([`tc`]) or `herald_xdp` ([`xdp`]) where packets arrive, and
+//! `herald_egress` where they leave. Compiled for `bpfel-unknown-none`; loaded by `herald-ebpf`.
 //!
 //! The path of a packet: [`fast_path`] handles most of them in a few steps; [`ingress`] parses the
 //! others; [`neighbour`] answers ARP and neighbour solicitations for held VIPs; [`forward`] sends a
@@ -28,6 +28,7 @@ mod ends;
 mod fast_path;
 mod fence;
 mod forward;
+mod hook;
 mod icmp;
 mod ingress;
 mod maps;
@@ -35,27 +36,66 @@ mod neighbour;
 mod packet;
 mod reject;
 mod request;
+mod reverse;
 mod sample;
 mod sctp;
 mod seek;
+mod tc;
+mod xdp;
 
-use aya_ebpf::bindings::{TC_ACT_SHOT, TC_ACT_UNSPEC};
+use aya_ebpf::bindings::{TC_ACT_OK, TC_ACT_SHOT, TC_ACT_UNSPEC, xdp_action};
 use aya_ebpf::macros::{classifier, xdp};
 use aya_ebpf::programs::{TcContext, XdpContext};
 
-/// Lets the next program at the egress see the packet: `TCX_NEXT`, and the same for clsact. Any other
+use crate::hook::Hook;
+use crate::tc::Tc;
+use crate::xdp::Xdp;
+
+/// Lets the next program at tc see the packet: `TCX_NEXT`, and the same for clsact. Any other
 /// verdict ends the chain (net/core/dev.c, `tcx_run`), and with it what a CNI has behind us.
 const GO_ON: i32 = TC_ACT_UNSPEC;
 
 #[xdp]
 fn herald_xdp(ctx: XdpContext) -> u32 {
-    let number = match fast_path::decide(&ctx) {
+    let ctx = &Xdp(ctx.ctx);
+    let number = match fast_path::decide(ctx) {
         Some(verdict) => verdict.number(),
-        None => slow_path(&ctx),
+        None => {
+            let _ = ctx.strip_priority_tag();
+            slow_path(ctx)
+        }
     };
+    count(ctx, number)
+}
+
+#[classifier]
+fn herald_ingress(ctx: TcContext) -> i32 {
+    let ctx = &Tc(ctx.skb.skb);
+    if ctx.is_of_vlan() {
+        return GO_ON;
+    }
+    let number = match fast_path::decide(ctx) {
+        Some(verdict) => verdict.number(),
+        None => {
+            ctx.pull_headers();
+            let number = slow_path(ctx);
+            let _ = ctx.follow_ether_type();
+            number
+        }
+    };
+    match count(ctx, number) {
+        xdp_action::XDP_TX => ctx.transmit(),
+        xdp_action::XDP_DROP => TC_ACT_SHOT,
+        _ => GO_ON,
+    }
+}
+
+/// Counts a verdict's reason, and returns its action.
+#[inline(always)]
+fn count(ctx: &impl Hook, number: u64) -> u32 {
     let reason = number as u32;
     if maps::count_number(reason) {
-        sample::sample(&ctx, reason);
+        sample::sample(ctx, reason);
     }
     (number >> 32) as u32
 }
@@ -66,8 +106,8 @@ fn herald_xdp(ctx: XdpContext) -> u32 {
 /// along the calls, and the kernel allows 512 octets. Linux 6.1 counts them in steps of 32 for each
 /// function: 128 here and 384 in [`ingress`].
 #[inline(always)]
-fn slow_path(ctx: &XdpContext) -> u64 {
-    let number = seek::ingress(ctx.ctx);
+fn slow_path(ctx: &impl Hook) -> u64 {
+    let number = seek::ingress(*ctx);
     if number & packet::UNFINISHED != 0 {
         // It was seen that there is room for the checksum.
         let _ = sctp::finish(ctx);
@@ -80,6 +120,10 @@ fn slow_path(ctx: &XdpContext) -> u64 {
 
 #[classifier]
 fn herald_egress(ctx: TcContext) -> i32 {
+    if Tc(ctx.skb.skb).is_turned_round() {
+        // As with XDP_TX: the programs of a CNI have not seen it arrive, and do not see it leave.
+        return TC_ACT_OK;
+    }
     if let Some(reason) = fence::fence(&ctx) {
         maps::count(reason);
         return TC_ACT_SHOT;

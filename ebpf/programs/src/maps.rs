@@ -1,10 +1,10 @@
 //! The maps, pinned by name, and how the programs read them. Keys and values are in
-//! `herald_ebpf_common::layout`; the loader alone writes them, except `REVERSE`,
-//! `REVERSE4`, `RECENT`, `FLOWS`, `OPENING`, `FRAGMENTS`, `REPLY_FRAGMENTS`, `REASONS`,
-//! `HELD_BACK`, `SAMPLER` and `SAMPLES`.
+//! `herald_ebpf_common::layout`; the loader alone writes them, except `FLOWS`, `OPENING`, `FRAGMENTS`,
+//! `REPLY_FRAGMENTS`, `REASONS`, `HELD_BACK`, `SAMPLER` and `SAMPLES`. Those of single flows to pods here are in
+//! [`crate::reverse`].
 
-use aya_ebpf::bindings::{BPF_F_MMAPABLE, BPF_F_NO_PREALLOC, BPF_NOEXIST};
-use aya_ebpf::helpers::{bpf_get_prandom_u32, bpf_ktime_get_ns};
+use aya_ebpf::bindings::{BPF_F_NO_PREALLOC, BPF_NOEXIST};
+use aya_ebpf::helpers::bpf_ktime_get_ns;
 use aya_ebpf::macros::map;
 use aya_ebpf::maps::lpm_trie::{Key, LpmTrie};
 use aya_ebpf::maps::{Array, HashMap, LruHashMap, PerCpuArray, PerCpuHashMap, RingBuf};
@@ -13,11 +13,9 @@ use herald_ebpf_common::parse::words;
 use herald_ebpf_common::reason::REASONS as REASON_COUNT;
 use herald_ebpf_common::sample::{Counted, RING, Sampler};
 use herald_ebpf_common::{
-    Address, Backend, FlowKey, FragmentKey, GUESSES, Guess, HeldBackKey, INSIDE, IS_GONE, Link,
-    Node, Peer, PeerKey, RECENT_LINES, Reason, RecentFlows, Remembered, ReverseKey, ReverseKey4,
-    ReverseValue, ReverseValue4, SEVERAL, ServiceKey, ServiceKey4, ServiceTable, SourceKey,
-    VIP_BUCKETS, VipKey, VipState, WHOLE_SOURCE, capacity, is_mapped, mapped, protocol,
-    recent_flow,
+    Address, Backend, FlowKey, FragmentKey, GUESSES, Guess, HeldBackKey, INSIDE, Link, Node, Peer,
+    PeerKey, Reason, Remembered, ReverseKey, ReverseValue, ServiceKey, ServiceKey4, ServiceTable,
+    SourceKey, VIP_BUCKETS, VipKey, VipState, WHOLE_SOURCE, capacity,
 };
 
 use crate::elements::Elements;
@@ -60,21 +58,23 @@ pub static SERVICES4: HashMap<ServiceKey4, ServiceTable> =
 
 /// Flows of dirty slots.
 #[map]
-pub static FLOWS: LruHashMap<FlowKey, Remembered> = LruHashMap::pinned(32_768, 0);
+pub static FLOWS: LruHashMap<FlowKey, Remembered> = LruHashMap::pinned(capacity::BY_LOADER, 0);
 
 /// Flows of dirty slots of which one packet was seen, or only such as open one. A flood of those
 /// pushes out of it what it put there itself, and nothing of `FLOWS`. Of services that look for flows: which node was
 /// asked for one, and since when.
 #[map]
-pub static OPENING: LruHashMap<FlowKey, Remembered> = LruHashMap::pinned(8_192, 0);
+pub static OPENING: LruHashMap<FlowKey, Remembered> = LruHashMap::pinned(capacity::BY_LOADER, 0);
 
 /// Packets of which a first fragment was seen.
 #[map]
-pub static FRAGMENTS: LruHashMap<FragmentKey, Remembered> = LruHashMap::pinned(4_096, 0);
+pub static FRAGMENTS: LruHashMap<FragmentKey, Remembered> =
+    LruHashMap::pinned(capacity::BY_LOADER, 0);
 
 /// The VIP of replies of which a first fragment was seen; the key's VIP is the pod.
 #[map]
-pub static REPLY_FRAGMENTS: LruHashMap<FragmentKey, Address> = LruHashMap::pinned(4_096, 0);
+pub static REPLY_FRAGMENTS: LruHashMap<FragmentKey, Address> =
+    LruHashMap::pinned(capacity::BY_LOADER, 0);
 
 /// What a pod's port is known as, where only one VIP's port has it; the key's VIP is the pod.
 #[map]
@@ -91,20 +91,6 @@ pub static BACKENDS: Array<Backend> = Array::pinned(capacity::BACKENDS, 0);
 /// What clients know each of them as, see [`SEVERAL`].
 #[map]
 pub static NAMES: Array<u64> = Array::pinned(capacity::BACKENDS, 0);
-
-/// Of IPv6, and an eighth as many as of IPv4: an entry takes half as much again, and all are laid
-/// out beforehand. An evicted flow's replies are restored by `FALLBACK`, unless two VIPs share the
-/// pod's port.
-#[map]
-pub static REVERSE: LruHashMap<ReverseKey, ReverseValue> = LruHashMap::pinned(32_768, 0);
-
-#[map]
-pub static REVERSE4: LruHashMap<ReverseKey4, ReverseValue4> = LruHashMap::pinned(262_144, 0);
-
-/// See [`herald_ebpf_common::recent`]; the fast path alone writes it. With this flag the kernel lets the
-/// values begin with a page, so that each is one cache line.
-#[map]
-static RECENT: Array<RecentFlows> = Array::pinned(RECENT_LINES, BPF_F_MMAPABLE);
 
 #[map]
 pub static REASONS: PerCpuArray<Counted> = PerCpuArray::pinned(REASON_COUNT, 0);
@@ -259,99 +245,6 @@ pub fn guess(last_word: u32) -> Guess {
         Some(word) => Guess::read(*word, bucket),
         None => Guess::NONE,
     }
-}
-
-/// What a client knows a pod as. Copied at once: an LRU element may be recycled while it is read,
-/// and an active flow is the last to be.
-#[inline(always)]
-pub fn reverse(key: &ReverseKey) -> Option<ReverseValue> {
-    if !is_mapped(&key.pod) {
-        // SAFETY: a map's value; see above.
-        return REVERSE.get_ptr(key).map(|value| unsafe { *value });
-    }
-    let short = short(key);
-    let known = match recent(&short) {
-        Some(known) => known,
-        // SAFETY: as above.
-        None => REVERSE4.get_ptr(&short).map(|value| unsafe { *value })?,
-    };
-    let (vip, port_be) = (mapped(known.vip()), known.port_be());
-    Some(ReverseValue { vip, port_be, client_port_be: known.client_port_be() })
-}
-
-/// Remembers what a client knows a pod as; false if there is no room.
-#[inline(always)]
-pub fn set_reverse(key: &ReverseKey, value: &ReverseValue) -> bool {
-    if !is_mapped(&key.pod) {
-        return REVERSE.insert(key, value, 0).is_ok();
-    }
-    forget_recent(key);
-    let known = ReverseValue4::new(value.vip[3], value.port_be);
-    let known = known.with_client_port(value.client_port_be);
-    REVERSE4.insert(&short(key), &known, 0).is_ok()
-}
-
-/// Forgets that a flow had a request a short time ago, so that its entry counts.
-#[inline(always)]
-pub fn forget_recent(key: &ReverseKey) {
-    let key = short(key);
-    if let Some(line) = RECENT.at_mut(RecentFlows::line(&key)) {
-        // SAFETY: as in `set_recent`.
-        unsafe { (*line).forget(&key) };
-    }
-}
-
-/// Forgets what a client knows a pod as.
-#[inline(always)]
-pub fn forget(key: &ReverseKey) {
-    let _ = match is_mapped(&key.pod) {
-        true => REVERSE4.remove(&short(key)),
-        false => REVERSE.remove(key),
-    };
-    forget_recent(key);
-}
-
-/// What a client knows a pod as, if the flow had a request a short time ago.
-#[inline(always)]
-fn recent(key: &ReverseKey4) -> Option<ReverseValue4> {
-    if key.protocol() == protocol::SCTP {
-        return None;
-    }
-    let line = RECENT.at(RecentFlows::line(key))?;
-    let index = u32::from(line.backend(key)?);
-    let (backend, name) = (BACKENDS.at(index)?, *NAMES.at(index)?);
-    let is_it = name != 0
-        && name != SEVERAL
-        && backend.flags & IS_GONE == 0
-        && key.has_pod(backend.address[3], backend.port_be);
-    is_it.then_some(ReverseValue4::of_word(name))
-}
-
-/// Whether a flow had a request a short time ago that this pod got.
-#[inline(always)]
-pub fn is_recent(key: &ReverseKey4, backend: u16) -> bool {
-    RECENT.at(RecentFlows::line(key)).is_some_and(|line| line.has(recent_flow(key, backend)))
-}
-
-/// Notes a flow that had a request.
-#[inline(always)]
-pub fn set_recent(key: &ReverseKey4, backend: u16) {
-    let flow = recent_flow(key, backend);
-    if let Some(line) = RECENT.at_mut(RecentFlows::line(key)) {
-        // SAFETY: a map's value, of whole words. Another processor may write one of them too; then one of the
-        // two flows is not noted. The helper takes no arguments.
-        unsafe {
-            if !(*line).has(flow) {
-                (*line).add(flow, bpf_get_prandom_u32());
-            }
-        }
-    }
-}
-
-#[inline(always)]
-fn short(key: &ReverseKey) -> ReverseKey4 {
-    let (pod, client) = (key.pod[3], key.client[3]);
-    ReverseKey4::new((pod, key.pod_port_be), (client, key.client_port_be), key.protocol as u8)
 }
 
 /// Whether a request from this address is forged: see `herald_ebpf::Picture::inside`. Its entry here

@@ -4,13 +4,12 @@
 //! The fence stands here: an answer leaves only before the VIP's and the session's deadline, on
 //! the kernel's own boot clock, so that a frozen speaker's node stops answering in time.
 
-use aya_ebpf::EbpfContext;
-use aya_ebpf::helpers::{bpf_csum_diff, bpf_ktime_get_boot_ns, bpf_xdp_adjust_tail};
-use aya_ebpf::programs::XdpContext;
+use aya_ebpf::helpers::{bpf_csum_diff, bpf_ktime_get_boot_ns};
 use herald_ebpf_common::checksum::fold;
 use herald_ebpf_common::{Address, Mac, Reason, VipKey, mapped, protocol};
 
 use crate::elements::Elements;
+use crate::hook::Hook;
 use crate::maps::{self, LINKS, SESSION, VIPS};
 use crate::packet::{
     BROADCAST, ETH_IPV4_BE, ETH_LEN, Ethernet, Ipv6, VERSION_6_BE, Verdict, at, drop, is_host,
@@ -105,7 +104,7 @@ pub fn is_before(valid_until: u64) -> bool {
 }
 
 #[inline(always)]
-pub fn arp(ctx: &XdpContext) -> Verdict {
+pub fn arp(ctx: &impl Hook) -> Verdict {
     let (Some(ethernet), Some(arp)) = (at::<Ethernet>(ctx, 0), at::<Arp>(ctx, ETH_LEN)) else {
         return pass(Reason::Truncated);
     };
@@ -121,11 +120,11 @@ pub fn arp(ctx: &XdpContext) -> Verdict {
     if !is_request || arp.sender_ip == arp.target_ip || !is_asker {
         return pass(Reason::ArpPassed);
     }
-    let ifindex = ctx.ingress_ifindex() as u32;
+    let ifindex = ctx.ifindex();
     let Some(own) = maps::lookup(&LINKS, &ifindex) else {
         return pass(Reason::ArpPassed);
     };
-    if ethernet.destination != BROADCAST && ethernet.destination != own.mac {
+    if ethernet.destination != BROADCAST && ethernet.destination != own.mac && !ctx.is_for_host() {
         return pass(Reason::ArpPassed);
     }
     let target = word(arp.target_ip);
@@ -171,14 +170,14 @@ struct Solicitation {
 }
 
 #[inline(always)]
-pub fn icmpv6(ctx: &XdpContext) -> Verdict {
+pub fn icmpv6(ctx: &impl Hook) -> Verdict {
     let Some(header) = read::<Neighbour>(ctx, ETH_LEN + size_of::<Ipv6>()) else {
         return pass(Reason::NotForVip);
     };
     if header.kind != SOLICITATION {
         return pass(Reason::NotForVip);
     }
-    let ifindex = ctx.ingress_ifindex() as u32;
+    let ifindex = ctx.ifindex();
     match claim(header.target, ifindex) {
         Claim::None => return pass(Reason::NsPassed),
         Claim::Expired => return drop(Reason::NsExpired),
@@ -194,7 +193,7 @@ pub fn icmpv6(ctx: &XdpContext) -> Verdict {
 }
 
 #[inline(always)]
-fn solicitation(ctx: &XdpContext, own: &Mac) -> Option<Solicitation> {
+fn solicitation(ctx: &impl Hook, own: &Mac) -> Option<Solicitation> {
     let ethernet = read::<Ethernet>(ctx, 0)?;
     let ip = read::<Ipv6>(ctx, ETH_LEN)?;
     let start = ETH_LEN + size_of::<Ipv6>();
@@ -257,13 +256,8 @@ fn solicitation(ctx: &XdpContext, own: &Mac) -> Option<Solicitation> {
 }
 
 #[inline(always)]
-fn advertise(ctx: &XdpContext, asked: &Solicitation, own: &Mac) -> Option<()> {
-    let want = ETH_LEN + size_of::<Ipv6>() + WITH_OPTION;
-    let change = want as i64 - (ctx.data_end() - ctx.data()) as i64;
-    // SAFETY: a helper on this program's own context; every pointer is taken anew after it.
-    if change != 0 && unsafe { bpf_xdp_adjust_tail(ctx.as_ptr().cast(), change as i32) } != 0 {
-        return None;
-    }
+fn advertise(ctx: &impl Hook, asked: &Solicitation, own: &Mac) -> Option<()> {
+    ctx.set_length(ETH_LEN + size_of::<Ipv6>() + WITH_OPTION)?;
     let ethernet = at::<Ethernet>(ctx, 0)?;
     let ip = at::<Ipv6>(ctx, ETH_LEN)?;
     let header = at::<Neighbour>(ctx, ETH_LEN + size_of::<Ipv6>())?;

@@ -2,7 +2,7 @@
 //! verdict a program ends with. The headers themselves are in `herald_ebpf_common::headers`.
 
 use aya_ebpf::bindings::xdp_action;
-use aya_ebpf::programs::{TcContext, XdpContext};
+use aya_ebpf::programs::TcContext;
 pub use herald_ebpf_common::headers::{
     DESTINATION, ETH_ARP_BE, ETH_IPV4_BE, ETH_IPV6_BE, ETH_LEN, EXTENSIONS, Ethernet, Extension,
     FRAGMENT, Fragment, HOP_BY_HOP, Header, Ipv4, Ipv6, Ports, ROUTING, TAG_LEN, Tag, VERSION_6_BE,
@@ -12,6 +12,11 @@ pub use herald_ebpf_common::mac_number;
 pub use herald_ebpf_common::parse::words;
 use herald_ebpf_common::parse::{OFFSETS, Octets};
 use herald_ebpf_common::{Mac, Reason};
+
+use crate::hook::Hook;
+
+/// The bits of a tag that name its VLAN.
+pub const VLAN_ID: u16 = 0x0fff;
 
 /// The MAC of everybody on the segment.
 pub const BROADCAST: Mac = [0xffff; 3];
@@ -63,6 +68,7 @@ pub const OPEN: u64 = 1 << 61;
 #[must_use]
 #[derive(Clone, Copy)]
 pub struct Verdict {
+    /// By the numbers of XDP, at either hook.
     pub action: u32,
     pub reason: Reason,
     /// Whether `sctp::finish` has to finish the packet.
@@ -117,7 +123,7 @@ const fn verdict(action: u32, reason: Reason) -> Verdict {
 /// behind Ethernet. BPF loads it as whole words all the same, which this target's kernels allow
 /// (`bpf_verifier.c`, packet pointers with efficient unaligned access).
 #[inline(always)]
-pub fn at<T>(ctx: &XdpContext, offset: usize) -> Option<*mut T> {
+pub fn at<T>(ctx: &impl Hook, offset: usize) -> Option<*mut T> {
     let start = ctx.data();
     if start + offset + size_of::<T>() > ctx.data_end() {
         return None;
@@ -128,28 +134,28 @@ pub fn at<T>(ctx: &XdpContext, offset: usize) -> Option<*mut T> {
 /// As [`at`], for offsets that are sums of the same variable: the compiler concludes from the
 /// check of one that another is needless, which the verifier does not. So it may not see the sum.
 #[inline(always)]
-pub fn at_variable<T>(ctx: &XdpContext, offset: usize) -> Option<*mut T> {
+pub fn at_variable<T>(ctx: &impl Hook, offset: usize) -> Option<*mut T> {
     at::<T>(ctx, core::hint::black_box(offset))
 }
 
 /// As [`at_variable`], for reading.
 #[inline(always)]
-pub fn read_variable<T>(ctx: &XdpContext, offset: usize) -> Option<&T> {
+pub fn read_variable<T>(ctx: &impl Hook, offset: usize) -> Option<&T> {
     // SAFETY: within the packet; nothing else holds a reference while the caller reads.
     at_variable::<T>(ctx, offset).map(|value| unsafe { &*value })
 }
 
 /// As [`at`], for reading.
 #[inline(always)]
-pub fn read<T>(ctx: &XdpContext, offset: usize) -> Option<&T> {
+pub fn read<T>(ctx: &impl Hook, offset: usize) -> Option<&T> {
     // SAFETY: within the packet; nothing else holds a reference while the caller reads.
     at::<T>(ctx, offset).map(|value| unsafe { &*value })
 }
 
 /// A packet as the parser reads it: its headers in place.
-pub struct InPlace<'a>(pub &'a XdpContext);
+pub struct InPlace<'a, H>(pub &'a H);
 
-impl Octets for InPlace<'_> {
+impl<H: Hook> Octets for InPlace<'_, H> {
     type Seen<'a, T: Header + 'a>
         = &'a T
     where
@@ -169,15 +175,14 @@ impl Octets for InPlace<'_> {
 /// The same number, of which the verifier no longer knows which one it is. It walks once through what
 /// follows, and not once for each number.
 #[inline(always)]
-pub fn any(ctx: &XdpContext, number: u64) -> u64 {
-    // SAFETY: the kernel's context of this packet, which lasts until the program ends.
-    hide(number, || unsafe { (&raw const (*ctx.ctx).ingress_ifindex).read_volatile() })
+pub fn any(ctx: &impl Hook, number: u64) -> u64 {
+    hide(number, || ctx.ifindex())
 }
 
 /// As [`any`], for a packet that leaves.
 #[inline(always)]
 pub fn tc_any(ctx: &TcContext, number: u64) -> u64 {
-    // SAFETY: as in `any`.
+    // SAFETY: the kernel's context of this packet, which lasts until the program ends.
     hide(number, || unsafe { (&raw const (*ctx.skb.skb).ifindex).read_volatile() })
 }
 

@@ -6,12 +6,11 @@
 //! more answers than the kernel itself would give (RFC 1812 4.3.2.8, RFC 4443 2.4 (f)): the rest is
 //! dropped, as the kernel drops it.
 
-use aya_ebpf::EbpfContext;
-use aya_ebpf::helpers::{bpf_csum_diff, bpf_xdp_adjust_head, bpf_xdp_adjust_tail};
-use aya_ebpf::programs::XdpContext;
+use aya_ebpf::helpers::bpf_csum_diff;
 use herald_ebpf_common::checksum::fold;
 use herald_ebpf_common::{Link, Reason, protocol};
 
+use crate::hook::Hook;
 use crate::maps;
 use crate::neighbour::{is_group, pseudo_header};
 use crate::packet::{
@@ -35,7 +34,7 @@ const DONT_FRAGMENT_BE: u16 = 0x4000_u16.to_be();
 const HOPS: u8 = 64;
 
 #[inline(always)]
-pub fn reject(ctx: &XdpContext, request: &Request, own: &Link) -> Verdict {
+pub fn reject(ctx: &impl Hook, request: &Request, own: &Link) -> Verdict {
     let header = if request.is_v4 { IPV4_LEN } else { IPV6_LEN };
     let is_plain = request.l3 == ETH_LEN && request.l4 == ETH_LEN + header;
     let is_whole = ctx.data() + ETH_LEN + header + QUOTED <= ctx.data_end();
@@ -54,6 +53,10 @@ pub fn reject(ctx: &XdpContext, request: &Request, own: &Link) -> Verdict {
     if !is_plain || !is_whole || !is_answerable || is_group(&sender) {
         return pass(Reason::NoBackend);
     }
+    if ctx.is_checksum_pending() {
+        // A card would write it into the answer.
+        return pass(Reason::NoBackend);
+    }
     if !maps::may_reject() {
         return drop(Reason::RejectLimited);
     }
@@ -69,7 +72,7 @@ pub fn reject(ctx: &XdpContext, request: &Request, own: &Link) -> Verdict {
 }
 
 #[inline(always)]
-fn v4(ctx: &XdpContext, request: &Request, asker: u64, own: u64) -> Option<()> {
+fn v4(ctx: &impl Hook, request: &Request, asker: u64, own: u64) -> Option<()> {
     resize(ctx, IPV4_LEN + ICMP_LEN, ETH_LEN + IPV4_LEN + MESSAGE_V4)?;
     frame(ctx, asker, own, ETH_IPV4_BE)?;
     let ip = at::<Ipv4>(ctx, ETH_LEN)?;
@@ -97,7 +100,7 @@ fn v4(ctx: &XdpContext, request: &Request, asker: u64, own: u64) -> Option<()> {
 }
 
 #[inline(always)]
-fn v6(ctx: &XdpContext, request: &Request, asker: u64, own: u64) -> Option<()> {
+fn v6(ctx: &impl Hook, request: &Request, asker: u64, own: u64) -> Option<()> {
     resize(ctx, IPV6_LEN + ICMP_LEN, ETH_LEN + IPV6_LEN + MESSAGE_V6)?;
     frame(ctx, asker, own, ETH_IPV6_BE)?;
     let ip = at::<Ipv6>(ctx, ETH_LEN)?;
@@ -121,23 +124,13 @@ fn v6(ctx: &XdpContext, request: &Request, asker: u64, own: u64) -> Option<()> {
 
 /// Makes room for new headers before the packet's own IP header, and cuts its end.
 #[inline(always)]
-fn resize(ctx: &XdpContext, room: usize, length: usize) -> Option<()> {
-    let context = ctx.as_ptr();
-    // SAFETY: helpers on this program's own context; every pointer is taken anew after them.
-    unsafe {
-        let cut = length as i64 - room as i64 - (ctx.data_end() - ctx.data()) as i64;
-        if cut != 0 && bpf_xdp_adjust_tail(context.cast(), cut as i32) != 0 {
-            return None;
-        }
-        if bpf_xdp_adjust_head(context.cast(), -(room as i32)) != 0 {
-            return None;
-        }
-    }
-    Some(())
+fn resize(ctx: &impl Hook, room: usize, length: usize) -> Option<()> {
+    ctx.set_length(length - room)?;
+    ctx.prepend(room)
 }
 
 #[inline(always)]
-fn frame(ctx: &XdpContext, to: u64, from: u64, ether_type_be: u16) -> Option<()> {
+fn frame(ctx: &impl Hook, to: u64, from: u64, ether_type_be: u16) -> Option<()> {
     let ethernet = at::<Ethernet>(ctx, 0)?;
     // SAFETY: within the packet, see `at`; no other reference lives.
     let ethernet = unsafe { &mut *ethernet };

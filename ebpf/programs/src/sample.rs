@@ -5,10 +5,10 @@
 //! Never touched by a packet that is not due; whatever fails here, the verdict stays.
 
 use aya_ebpf::helpers::generated::{bpf_get_prandom_u32, bpf_ktime_get_boot_ns};
-use aya_ebpf::programs::XdpContext;
 use herald_ebpf_common::sample::{FRAME, RATE, Sample};
 
 use crate::elements::Elements;
+use crate::hook::Hook;
 use crate::maps::{REASONS, SAMPLER, SAMPLES, SAMPLING};
 
 /// Settles whether a packet that is due is sampled, and does it.
@@ -16,12 +16,12 @@ use crate::maps::{REASONS, SAMPLER, SAMPLES, SAMPLING};
 /// A function of its own, as `ingress` is, so that the fast path does not carry its registers and
 /// stack.
 #[inline(never)]
-pub fn sample(ctx: &XdpContext, reason: u32) -> u64 {
+pub fn sample(ctx: &impl Hook, reason: u32) -> u64 {
     u64::from(take(ctx, reason).is_some())
 }
 
 #[inline(always)]
-fn take(ctx: &XdpContext, reason: u32) -> Option<()> {
+fn take(ctx: &impl Hook, reason: u32) -> Option<()> {
     let every = SAMPLING.at(0).copied()?;
     let counted = REASONS.at_mut(reason)?;
     let sampler = SAMPLER.at_mut(0)?;
@@ -47,8 +47,8 @@ fn take(ctx: &XdpContext, reason: u32) -> Option<()> {
         (*sample).at = now;
         (*sample).packets = counted.weight();
         (*sample).reason = reason;
-        (*sample).ifindex = ctx.ingress_ifindex() as u32;
-        (*sample).length = (ctx.data_end() - ctx.data()) as u32;
+        (*sample).ifindex = ctx.ifindex();
+        (*sample).length = ctx.length() as u32;
         (*sample).held = copy(ctx, (&raw mut (*sample).frame).cast());
     }
     entry.submit(0);
@@ -66,7 +66,7 @@ fn take(ctx: &XdpContext, reason: u32) -> Option<()> {
 ///
 /// `to` points to [`FRAME`] octets that can be written.
 #[inline(always)]
-unsafe fn copy(ctx: &XdpContext, to: *mut u16) -> u32 {
+unsafe fn copy(ctx: &impl Hook, to: *mut u16) -> u32 {
     const UNIT: usize = size_of::<u16>();
     let (start, end) = (ctx.data(), ctx.data_end());
     let mut unit = 0;

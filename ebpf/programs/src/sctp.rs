@@ -1,8 +1,8 @@
 //! SCTP's checksum when one of the ports changes.
 
-use aya_ebpf::programs::XdpContext;
 use herald_ebpf_common::crc32c;
 
+use crate::hook::Hook;
 use crate::maps;
 use crate::packet::{SCTP_CHECKSUM, at_variable};
 
@@ -39,7 +39,7 @@ pub fn defer(l4: usize, old: u16, new: u16, length: u16) -> bool {
 
 /// Writes the checksum; returns a number for the reason of [`crate::ingress::ingress`].
 #[inline(never)]
-pub fn finish(ctx: &XdpContext) -> u64 {
+pub fn finish(ctx: &impl Hook) -> u64 {
     let number = maps::unfinished();
     let (old, new, length) = ((number >> 32) as u16, (number >> 16) as u16, number as u16);
     let l4 = (number >> 48) as usize & MOST;

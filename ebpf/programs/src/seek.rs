@@ -9,12 +9,12 @@
 //!
 //! [`crate::forward`] carries out what is decided here.
 
-use aya_ebpf::bindings::{xdp_action, xdp_md};
+use aya_ebpf::bindings::xdp_action;
 use aya_ebpf::helpers::bpf_ktime_get_ns;
 use aya_ebpf::macros::map;
 use aya_ebpf::maps::PerCpuArray;
-use aya_ebpf::programs::XdpContext;
 use herald_ebpf_common::budget::{self, Budget};
+use herald_ebpf_common::checksum::Change;
 use herald_ebpf_common::headers::{ETH_ANSWERED_BE, ETH_ASKED_BE};
 use herald_ebpf_common::{
     FlowKey, IS_GONE, IS_LOCAL, LOCAL_SLOTS, Link, MOST_ASKED, PREVIOUS_IS_CURRENT, PeerKey,
@@ -28,12 +28,13 @@ use crate::decision::{
 };
 use crate::elements::Elements;
 use crate::forward::{self, addressed};
-use crate::maps::{self, BACKENDS, FLOWS, OPENING, PEERS, REVERSE, REVERSE4, SERVICES, SERVICES4};
+use crate::hook::Hook;
+use crate::maps::{self, BACKENDS, FLOWS, OPENING, PEERS, SERVICES, SERVICES4};
 use crate::packet::{
     ETH_IPV4_BE, ETH_IPV6_BE, ETH_LEN, Ethernet, OPEN, Verdict, any, at, drop, mac_number, open,
     pass, read, set_mac, transmit, words,
 };
-use crate::request;
+use crate::{request, reverse};
 
 /// Of a flow that is not remembered.
 const NOWHERE: Remembered = Remembered { backend: NONE, identity: 0 };
@@ -48,13 +49,14 @@ const PATIENCE: u32 = 1_000;
 /// did without the search for a while has left such.
 const WAS_ASKED: u32 = 1 << 31;
 
-/// One entry: how many flows this CPU may look for now. Pinned as all maps are.
+/// How many flows this CPU may look for now: of TCP and of UDP, so that a flood of one costs the other nothing. Pinned
+/// as all maps are.
 #[map]
-static LOOKS: PerCpuArray<Budget> = PerCpuArray::pinned(1, 0);
+static LOOKS: PerCpuArray<Budget> = PerCpuArray::pinned(2, 0);
 
 /// What becomes of a packet.
 #[inline(always)]
-pub fn ingress(ctx: *mut xdp_md) -> u64 {
+pub fn ingress(ctx: impl Hook) -> u64 {
     let _ = unmark(ctx);
     let mut number = crate::ingress::ingress(ctx);
     if number & OPEN != 0 && kind() == CLIENTS {
@@ -74,12 +76,12 @@ pub fn ingress(ctx: *mut xdp_md) -> u64 {
 /// Notes what a packet is, and makes an IP packet of it again. Returns a number for the reason of
 /// [`crate::ingress::ingress`], as [`find`] does.
 #[inline(never)]
-fn unmark(ctx: *mut xdp_md) -> u64 {
-    note_kind(take_mark(&XdpContext::new(ctx)).unwrap_or(CLIENTS))
+fn unmark(ctx: impl Hook) -> u64 {
+    note_kind(take_mark(&ctx).unwrap_or(CLIENTS))
 }
 
 #[inline(always)]
-fn take_mark(ctx: &XdpContext) -> Option<u32> {
+fn take_mark(ctx: &impl Hook) -> Option<u32> {
     let ether_type_be = read::<Ethernet>(ctx, 0)?.ether_type_be;
     if ether_type_be != ETH_ASKED_BE && ether_type_be != ETH_ANSWERED_BE {
         return None;
@@ -92,6 +94,7 @@ fn take_mark(ctx: &XdpContext) -> Option<u32> {
     let first = unsafe { (*version)[0] };
     // SAFETY: as above.
     unsafe { (*version)[0] = first & !IS_NOT_HERE };
+    ctx.note_change(Change::none().half((first & IS_NOT_HERE).into(), 0));
     ethernet.ether_type_be = if first & 0x70 == 0x40 { ETH_IPV4_BE } else { ETH_IPV6_BE };
     Some(match (ether_type_be == ETH_ASKED_BE, first & IS_NOT_HERE == 0) {
         (true, _) => QUESTION,
@@ -103,14 +106,14 @@ fn take_mark(ctx: &XdpContext) -> Option<u32> {
 /// Notes the index of the pod here that has the flow, or of a backend on the node that answered to have it; and who is
 /// asked next. [`NONE`] if there is none.
 #[inline(never)]
-fn find(ctx: *mut xdp_md) -> u64 {
-    let ctx = &XdpContext::new(ctx);
+fn find(ctx: impl Hook) -> u64 {
+    let ctx = &ctx;
     note_next(NONE);
     note_found(search(ctx, kind()).unwrap_or(NONE))
 }
 
 #[inline(always)]
-fn search(ctx: &XdpContext, kind: u32) -> Option<u32> {
+fn search(ctx: &impl Hook, kind: u32) -> Option<u32> {
     let asked = request::left()?.asked;
     // Not by `maps::service`: the verifier would walk through both searches with both maps.
     match asked.key.short() {
@@ -121,7 +124,7 @@ fn search(ctx: &XdpContext, kind: u32) -> Option<u32> {
 
 #[inline(always)]
 fn search_in(
-    ctx: &XdpContext,
+    ctx: &impl Hook,
     kind: u32,
     asked: &Asked,
     table: &ServiceTable,
@@ -178,7 +181,7 @@ fn here_v4(table: &ServiceTable, asked: &Asked, over_port_be: u16) -> Option<u32
         let index = u32::from(table.local[place]);
         let backend = BACKENDS.at(index)?;
         let pod = (backend.address[3], backend.port_be);
-        let known = REVERSE4.get_ptr(&ReverseKey4::new(pod, client, protocol));
+        let known = reverse::entry_v4(&ReverseKey4::new(pod, client, protocol));
         // SAFETY: an LRU element may be recycled while it is read; then the flow counts as unknown.
         if known.is_some_and(|known| {
             let known = unsafe { *known };
@@ -219,7 +222,7 @@ fn here_v6(table: &ServiceTable, asked: &Asked, over_port_be: u16) -> Option<u32
         key.pod = words(&backend.address);
         key.pod_port_be = backend.port_be;
         // SAFETY: as above.
-        if REVERSE.get_ptr(&key).is_some_and(|known| {
+        if reverse::entry_v6(&key).is_some_and(|known| {
             let known = unsafe { &*known };
             let other = known.vip[0] ^ vip[0]
                 | known.vip[1] ^ vip[1]
@@ -236,13 +239,13 @@ fn here_v6(table: &ServiceTable, asked: &Asked, over_port_be: u16) -> Option<u32
 
 /// Decides what becomes of the request that was left. [`crate::ingress`] does it, unless this is a question.
 #[inline(never)]
-fn decide(ctx: *mut xdp_md) -> u64 {
-    let ctx = &XdpContext::new(ctx);
+fn decide(ctx: impl Hook) -> u64 {
+    let ctx = &ctx;
     any(ctx, choose(ctx, kind(), found()).number())
 }
 
 #[inline(always)]
-fn choose(ctx: &XdpContext, kind: u32, found: u32) -> Verdict {
+fn choose(ctx: &impl Hook, kind: u32, found: u32) -> Verdict {
     let Some((ethernet, own)) = addressed(ctx) else {
         return pass(Reason::OtherMac);
     };
@@ -285,7 +288,7 @@ fn choose(ctx: &XdpContext, kind: u32, found: u32) -> Verdict {
         // A tag in the frame has an EtherType of its own, so such frames are not sent round.
         if elsewhere == NONE && may_be_old && sought.l3 == ETH_LEN {
             next = first(&flow);
-            if next < table.others() && !may_look() {
+            if next < table.others() && !may_look(asked.key.protocol) {
                 if !is_udp {
                     // Its client sends it again.
                     return drop(Reason::LookingLimited);
@@ -315,8 +318,8 @@ fn choose(ctx: &XdpContext, kind: u32, found: u32) -> Verdict {
 
 /// Marks a packet that leaves as a question.
 #[inline(never)]
-fn mark(ctx: *mut xdp_md, number: u64) -> u64 {
-    let ctx = &XdpContext::new(ctx);
+fn mark(ctx: impl Hook, number: u64) -> u64 {
+    let ctx = &ctx;
     if kind() == ASKED
         && (number >> 32) as u32 == xdp_action::XDP_TX
         && let Some(ethernet) = at::<Ethernet>(ctx, 0)
@@ -329,7 +332,7 @@ fn mark(ctx: *mut xdp_md, number: u64) -> u64 {
 
 /// Sends a question back to who asked.
 #[inline(always)]
-fn answer(ctx: &XdpContext, ethernet: &mut Ethernet, own: &Link, is_here: bool) -> Verdict {
+fn answer(ctx: &impl Hook, ethernet: &mut Ethernet, own: &Link, is_here: bool) -> Verdict {
     let Some(version) = at::<[u8; 2]>(ctx, ETH_LEN) else {
         return pass(Reason::Truncated);
     };
@@ -416,8 +419,8 @@ fn elsewhere(known: Remembered, source: u64) -> u32 {
 
 /// Whether one more flow may be looked for on other nodes.
 #[inline(always)]
-fn may_look() -> bool {
-    let Some(budget) = LOOKS.at_mut(0) else { return false };
+fn may_look(number: u8) -> bool {
+    let Some(budget) = LOOKS.at_mut((number == protocol::UDP).into()) else { return false };
     // SAFETY: a per-CPU value that only this program, on this CPU, is using now; the helper takes no arguments.
     unsafe { (*budget).take(budget::LOOKS, bpf_ktime_get_ns()) }
 }

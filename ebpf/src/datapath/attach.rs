@@ -1,24 +1,27 @@
-//! Attaching the programs to an interface by pinned links: an earlier process's link is given the
-//! new program, without a packet in between; otherwise a new link is made.
+//! Giving an interface its mode. No packet passes unseen meanwhile: an earlier process's link is given the new
+//! program, and the program of one mode goes only when that of the other is there.
 //!
 //! It must never take another's program off an interface. The kernel lets one XDP program and one
 //! mode have an interface (net/core/dev.c, `dev_xdp_attach`), so that where there is another, ours
 //! stays away, and says whose that is.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use aya::programs::links::{FdLink, PinnedLink};
 use aya::programs::xdp::{XdpLink, XdpMode};
+use herald_ebpf_common::{HAS_ONE_HOOK, Link};
 
+use super::attachments::failed;
 use super::device::{self, unfit};
+use super::direction::Direction;
 use super::mode::{Attached, Cause, Mode, Wanted};
 use super::programs::XDP;
-use super::{Datapath, occupant};
+use super::{Datapath, map_access, netlink, occupant};
 use crate::Error;
-use crate::pins::{self, unpin};
+use crate::pins::{self, GENERIC, NATIVE, unpin};
 
 impl Datapath {
-    /// Attaches both programs to an interface, or replaces those an earlier process left there.
+    /// Attaches the programs to an interface, or replaces those an earlier process left there.
     ///
     /// # Errors
     ///
@@ -28,8 +31,8 @@ impl Datapath {
         self.attach_in(interface, wanted, Moment::Any)
     }
 
-    /// As [`Datapath::attach`], but a network card that may lose its link by native XDP gets generic XDP,
-    /// unless native XDP is demanded or there already. The cause is [`Cause::Later`] then.
+    /// As [`Datapath::attach`], but a network card that may lose its link by it neither gets nor loses native XDP,
+    /// unless that is demanded. The cause is [`Cause::Later`] then.
     ///
     /// # Errors
     ///
@@ -40,7 +43,7 @@ impl Datapath {
         wanted: Wanted,
     ) -> Result<Attached, Error> {
         let keeps = device::may_lose_link(interface);
-        let moment = if keeps { Moment::NotForNative } else { Moment::Any };
+        let moment = if keeps { Moment::KeepsLink } else { Moment::Any };
         self.attach_in(interface, wanted, moment)
     }
 
@@ -56,103 +59,94 @@ impl Datapath {
         }
         let attached = match wanted {
             Wanted::Only(mode) => self.attach_only(interface, mode),
-            Wanted::Auto => self.attach_best(interface, unfit(interface), moment),
-            Wanted::PreferNative => {
-                let unfit = unfit(interface).filter(|cause| *cause != Cause::Veth);
-                self.attach_best(interface, unfit, moment)
-            }
+            Wanted::Preferred(mode) => self.attach_best(interface, mode, moment),
         };
         // Second: where XDP may not be, nothing of ours should be even for a moment.
-        let attached =
-            attached.and_then(|attached| self.attach_egress(interface).map(|()| attached));
+        let attached = attached
+            .and_then(|attached| self.attach_tc(interface, Direction::Egress).map(|()| attached));
         if attached.is_err() {
             self.detach(interface);
         }
         attached
     }
 
-    /// Tries for a better mode than generic, which takes the program off for a moment: worth it
-    /// where something about the interface has changed.
-    ///
-    /// # Errors
-    ///
-    /// As [`Datapath::attach`].
-    pub fn improve(&mut self, interface: &str, wanted: Wanted) -> Result<Attached, Error> {
-        if wanted == Wanted::PreferNative || unfit(interface).is_none() {
-            self.release(interface, Mode::Generic);
-        }
-        self.attach(interface, wanted)
-    }
-
     /// Whether an XDP program of ours is pinned for the interface.
     pub fn has_xdp(&self, interface: &str) -> bool {
-        let pins = [Mode::Native, Mode::Generic].map(|mode| self.pin(interface, mode));
-        pins.iter().any(|pin| !pins::of_all_formats(pin).is_empty())
+        self.has(interface, NATIVE) || self.has(interface, GENERIC)
     }
 
-    /// Detaches both programs from an interface; nothing happens if they are not attached.
+    /// Detaches all programs from an interface; nothing happens if they are not attached.
     pub fn detach(&mut self, interface: &str) {
-        self.release(interface, Mode::Native);
-        self.release(interface, Mode::Generic);
-        self.detach_egress(interface);
+        self.release_xdp(interface);
+        self.detach_tc(interface, Direction::Ingress);
+        self.detach_tc(interface, Direction::Egress);
+    }
+
+    fn attach_best(
+        &mut self,
+        interface: &str,
+        mode: Mode,
+        moment: Moment,
+    ) -> Result<Attached, Error> {
+        let is_native = self.adopt_xdp(interface)?;
+        let (mode, cause) = match unfit(interface).filter(|_| mode == Mode::Native) {
+            Some(cause) => (Mode::Tc, Some(cause)),
+            None => (mode, None),
+        };
+        let (mode, cause) = match (mode, is_native, moment) {
+            (Mode::Native, false, Moment::KeepsLink) => (Mode::Tc, Some(Cause::Later)),
+            (Mode::Tc, true, Moment::KeepsLink) => (Mode::Native, Some(Cause::Later)),
+            _ => (mode, cause),
+        };
+        let cause = match self.attach_only(interface, mode) {
+            Ok(_) => return Ok(Attached { mode, cause }),
+            Err(error) if mode == Mode::Tc => return Err(error),
+            Err(error @ Error::Occupied { .. }) => Cause::Occupied(error.chain()),
+            Err(error) => Cause::Refused(error.chain()),
+        };
+        Ok(Attached { cause: Some(cause), ..self.attach_only(interface, Mode::Tc)? })
     }
 
     fn attach_only(&mut self, interface: &str, mode: Mode) -> Result<Attached, Error> {
         if mode == Mode::Native && unfit(interface) == Some(Cause::Bond) {
             return Err(Error::Unfit { interface: interface.to_owned(), cause: Cause::Bond });
         }
-        if !self.adopt_xdp(interface, mode)? {
-            let other = match mode {
-                Mode::Native => Mode::Generic,
-                Mode::Generic => Mode::Native,
-            };
-            self.release(interface, other);
-            self.attach_xdp(interface, mode)?;
-        }
-        Ok(Attached { mode, cause: None })
+        let index = netlink::index(interface).ok();
+        let known = index.and_then(|index| Some((index, self.links.get(&index, 0).ok()?)));
+        self.write_link(
+            known.map(|(index, link)| (index, Link { flags: link.flags & !HAS_ONE_HOOK, ..link })),
+        )?;
+        let changed = self.change_to(interface, mode);
+        self.write_link(known)?;
+        changed.map(|()| Attached { mode, cause: None })
     }
 
-    fn attach_best(
-        &mut self,
-        interface: &str,
-        unfit: Option<Cause>,
-        moment: Moment,
-    ) -> Result<Attached, Error> {
-        if unfit.is_some() {
-            let attached = self.attach_only(interface, Mode::Generic)?;
-            return Ok(Attached { cause: unfit, ..attached });
+    fn write_link(&mut self, entry: Option<(u32, Link)>) -> Result<(), Error> {
+        let Some((index, link)) = entry else { return Ok(()) };
+        self.links.insert(index, link, 0).map_err(map_access::failed("write", "LINKS"))
+    }
+
+    fn change_to(&mut self, interface: &str, mode: Mode) -> Result<(), Error> {
+        // Generic XDP has to go before native XDP can come.
+        if mode == Mode::Tc || self.has(interface, GENERIC) {
+            self.attach_tc(interface, Direction::Ingress)?;
+            self.release_xdp(interface);
         }
-        if self.adopt_xdp(interface, Mode::Native)? {
-            return Ok(Attached { mode: Mode::Native, cause: None });
-        }
-        if self.adopt_xdp(interface, Mode::Generic)? {
-            return Ok(Attached { mode: Mode::Generic, cause: Some(Cause::Kept) });
-        }
-        if moment == Moment::NotForNative {
-            self.attach_xdp(interface, Mode::Generic)?;
-            return Ok(Attached { mode: Mode::Generic, cause: Some(Cause::Later) });
-        }
-        let refusal = match self.attach_xdp(interface, Mode::Native) {
-            Ok(()) => return Ok(Attached { mode: Mode::Native, cause: None }),
-            // No other mode goes beside another program either.
-            Err(error @ Error::Occupied { .. }) => return Err(error),
-            Err(error) => error,
-        };
-        match self.attach_xdp(interface, Mode::Generic) {
-            Ok(()) => {
-                let cause = Some(Cause::Refused(refusal.chain()));
-                Ok(Attached { mode: Mode::Generic, cause })
+        if mode == Mode::Native {
+            if !self.adopt_xdp(interface)? {
+                self.attach_xdp(interface)?;
             }
-            Err(_) => Err(refusal),
+            self.detach_tc(interface, Direction::Ingress);
         }
+        Ok(())
     }
 
     /// Puts the program into a link of an earlier process; false if there is none.
-    fn adopt_xdp(&mut self, interface: &str, mode: Mode) -> Result<bool, Error> {
-        let pin = self.pin(interface, mode);
+    fn adopt_xdp(&mut self, interface: &str) -> Result<bool, Error> {
+        let pin = pins::link(&self.pins, NATIVE, interface);
         self.attachments.release_held(&pin);
-        let program = self.programs.xdp()?;
         for found in pins::of_all_formats(&pin) {
+            let program = self.programs.xdp()?;
             let Some(link) = adopt(&found).and_then(|link| XdpLink::try_from(link).ok()) else {
                 continue;
             };
@@ -169,33 +163,29 @@ impl Datapath {
     }
 
     /// Puts the program onto an interface that has none.
-    fn attach_xdp(&mut self, interface: &str, mode: Mode) -> Result<(), Error> {
-        let pin = self.pin(interface, mode);
+    fn attach_xdp(&mut self, interface: &str) -> Result<(), Error> {
+        let pin = pins::link(&self.pins, NATIVE, interface);
         let program = self.programs.xdp()?;
-        let flags = match mode {
-            Mode::Native => XdpMode::Driver,
-            Mode::Generic => XdpMode::Skb,
-        };
         let id =
-            program.attach(interface, flags).map_err(|source| match occupant::of(interface) {
-                Some(occupant) => Error::Occupied { interface: interface.into(), occupant },
-                None => failed(XDP, interface)(source),
+            program.attach(interface, XdpMode::Driver).map_err(|source| {
+                match occupant::of(interface) {
+                    Some(occupant) => Error::Occupied { interface: interface.into(), occupant },
+                    None => failed(XDP, interface)(source),
+                }
             })?;
         let link = program.take_link(id).map_err(failed(XDP, interface))?;
         self.attachments.add(FdLink::try_from(link), pin)
     }
 
-    /// Takes our own program of a mode off an interface, at once, so that another mode can have it.
-    fn release(&mut self, interface: &str, mode: Mode) {
-        let pin = self.pin(interface, mode);
-        self.attachments.release_held(&pin);
-        for pin in pins::of_all_formats(&pin) {
-            self.attachments.release(&pin);
+    /// Takes our XDP program off an interface, at once.
+    fn release_xdp(&mut self, interface: &str) {
+        for kind in [NATIVE, GENERIC] {
+            self.attachments.release_all(&pins::link(&self.pins, kind, interface));
         }
     }
 
-    fn pin(&self, interface: &str, mode: Mode) -> PathBuf {
-        pins::link(&self.pins, &format!("xdp-{}", mode.label()), interface)
+    fn has(&self, interface: &str, kind: &str) -> bool {
+        !pins::of_all_formats(&pins::link(&self.pins, kind, interface)).is_empty()
     }
 }
 
@@ -203,15 +193,7 @@ impl Datapath {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Moment {
     Any,
-    NotForNative,
-}
-
-/// The refusal of an attachment as an error.
-pub(super) fn failed<E>(name: &'static str, interface: &str) -> impl Fn(E) -> Error
-where
-    E: Into<Box<dyn std::error::Error + Send + Sync>>,
-{
-    move |source| Error::Attach { name, interface: interface.to_owned(), source: source.into() }
+    KeepsLink,
 }
 
 fn adopt(pin: &Path) -> Option<FdLink> {

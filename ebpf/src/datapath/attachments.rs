@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use aya::programs::links::FdLink;
 
-use crate::pins::unpin;
+use crate::pins::{self, unpin};
 use crate::{Error, link};
 
 /// Links by their pins' paths.
@@ -67,6 +67,12 @@ impl Attachments {
         }
     }
 
+    /// Detaches a link, and those of its name that versions with other formats have pinned.
+    pub(super) fn release_all(&mut self, pin: &Path) {
+        self.release_held(pin);
+        pins::of_all_formats(pin).iter().for_each(|pin| self.release(pin));
+    }
+
     /// Detaches a link that only this process keeps, if there is one: no pin shows it, and its
     /// interface may have been replaced by another of the same name.
     pub(super) fn release_held(&mut self, pin: &Path) {
@@ -74,4 +80,12 @@ impl Attachments {
             drop(links.remove(pin));
         }
     }
+}
+
+/// The refusal of an attachment as an error.
+pub(super) fn failed<E>(name: &'static str, interface: &str) -> impl Fn(E) -> Error
+where
+    E: Into<Box<dyn std::error::Error + Send + Sync>>,
+{
+    move |source| Error::Attach { name, interface: interface.to_owned(), source: source.into() }
 }

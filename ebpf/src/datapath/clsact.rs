@@ -1,4 +1,4 @@
-//! Programs at an interface's egress by a clsact qdisc and its filters (edge): how Linux before 6.6
+//! Programs at an interface by a clsact qdisc and its filters (edge): how Linux before 6.6
 //! has them, which knows no tcx.
 //!
 //! A filter belongs to the interface and not to a process, so it needs no pin: ours is found again
@@ -7,6 +7,7 @@
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
+use super::direction::Direction;
 use super::netlink::{ask, attribute, push, text};
 
 /// A filter.
@@ -20,16 +21,20 @@ pub(super) struct Filter {
     handle: u32,
 }
 
-/// The egress filters in the order in which they run; none without a clsact qdisc.
-pub(super) fn egress(ifindex: u32) -> io::Result<Vec<Filter>> {
-    let answers = dump(ifindex, EGRESS)?;
+/// The filters in the order in which they run; none without a clsact qdisc.
+pub(super) fn filters(ifindex: u32, direction: Direction) -> io::Result<Vec<Filter>> {
+    let answers = dump(ifindex, direction)?;
     Ok(answers.iter().filter_map(|body| filter(body)).collect())
 }
 
-/// Makes a program the first one at the egress, under a name by which it is found again, in place of
+/// Makes a program the first one, under a name by which it is found again, in place of
 /// the filters of that name. There is no moment without one or the other.
-pub(super) fn attach(ifindex: u32, name: &str, program: BorrowedFd<'_>) -> io::Result<()> {
-    let present = egress(ifindex)?;
+pub(super) fn attach(
+    ifindex: u32,
+    direction: Direction,
+    program: BorrowedFd<'_>,
+) -> io::Result<()> {
+    let (name, present) = (direction.program(), filters(ifindex, direction)?);
     let is_ours = |filter: &&Filter| filter.name.as_deref() == Some(name);
     let first = present.first().filter(|it| is_ours(it) && it.handle >= HANDLES);
     let (flags, priority, handle) = match first {
@@ -45,7 +50,7 @@ pub(super) fn attach(ifindex: u32, name: &str, program: BorrowedFd<'_>) -> io::R
     push(&mut options, TCA_BPF_FD, &program.as_raw_fd().to_ne_bytes());
     push(&mut options, TCA_BPF_NAME, &[name.as_bytes(), &[0]].concat());
     push(&mut options, TCA_BPF_FLAGS, &TCA_BPF_FLAG_ACT_DIRECT.to_ne_bytes());
-    let mut request = message(ifindex, handle, EGRESS, information(priority));
+    let mut request = message(ifindex, handle, direction.parent(), information(priority));
     push(&mut request, TCA_KIND, b"bpf\0");
     push(&mut request, TCA_OPTIONS | NESTED, &options);
     ask(libc::RTM_NEWTFILTER, flags | libc::NLM_F_ACK, &request)?;
@@ -53,7 +58,7 @@ pub(super) fn attach(ifindex: u32, name: &str, program: BorrowedFd<'_>) -> io::R
         .iter()
         .filter(is_ours)
         .filter(|it| Some(*it) != first)
-        .try_for_each(|old| remove(ifindex, old))
+        .try_for_each(|old| remove(ifindex, direction, old))
 }
 
 /// A handle that no filter has.
@@ -62,21 +67,26 @@ fn free_handle(present: &[Filter]) -> u32 {
     free.next().unwrap_or(HANDLES)
 }
 
-/// Removes the filters of a name, and the clsact qdisc if it is empty then: whoever wants it makes
+/// Removes our filters, and the clsact qdisc if it is empty then: whoever wants it makes
 /// it again. Returns whether there was one.
-pub(super) fn detach(ifindex: u32, name: &str) -> io::Result<bool> {
-    let ours: Vec<_> =
-        egress(ifindex)?.into_iter().filter(|it| it.name.as_deref() == Some(name)).collect();
-    ours.iter().try_for_each(|filter| remove(ifindex, filter))?;
-    if !ours.is_empty() && is_empty(ifindex, EGRESS)? && is_empty(ifindex, INGRESS)? {
+pub(super) fn detach(ifindex: u32, direction: Direction) -> io::Result<bool> {
+    let ours: Vec<_> = filters(ifindex, direction)?
+        .into_iter()
+        .filter(|it| it.name.as_deref() == Some(direction.program()))
+        .collect();
+    ours.iter().try_for_each(|filter| remove(ifindex, direction, filter))?;
+    if !ours.is_empty()
+        && is_empty(ifindex, Direction::Egress)?
+        && is_empty(ifindex, Direction::Ingress)?
+    {
         let request = message(ifindex, CLSACT, CLSACT_PARENT, 0);
         ask(libc::RTM_DELQDISC, libc::NLM_F_ACK, &request)?;
     }
     Ok(!ours.is_empty())
 }
 
-fn remove(ifindex: u32, filter: &Filter) -> io::Result<()> {
-    let request = message(ifindex, filter.handle, EGRESS, information(filter.priority));
+fn remove(ifindex: u32, direction: Direction, filter: &Filter) -> io::Result<()> {
+    let request = message(ifindex, filter.handle, direction.parent(), information(filter.priority));
     ask(libc::RTM_DELTFILTER, libc::NLM_F_ACK, &request).map(drop)
 }
 
@@ -91,12 +101,13 @@ fn add_qdisc(ifindex: u32) -> io::Result<()> {
 }
 
 /// Whether there is no filter of any kind.
-fn is_empty(ifindex: u32, parent: u32) -> io::Result<bool> {
-    Ok(dump(ifindex, parent)?.is_empty())
+fn is_empty(ifindex: u32, direction: Direction) -> io::Result<bool> {
+    Ok(dump(ifindex, direction)?.is_empty())
 }
 
-fn dump(ifindex: u32, parent: u32) -> io::Result<Vec<Vec<u8>>> {
-    let answers = ask(libc::RTM_GETTFILTER, libc::NLM_F_DUMP, &message(ifindex, 0, parent, 0))?;
+fn dump(ifindex: u32, direction: Direction) -> io::Result<Vec<Vec<u8>>> {
+    let answers =
+        ask(libc::RTM_GETTFILTER, libc::NLM_F_DUMP, &message(ifindex, 0, direction.parent(), 0))?;
     let filters = answers.into_iter().filter(|(kind, _)| *kind == libc::RTM_NEWTFILTER);
     Ok(filters.map(|(_, body)| body).collect())
 }
@@ -135,11 +146,9 @@ const FIRST: u16 = 1;
 /// The first of our handles, "He" and zeros. Other programs take 1 at the same priority, whatever is
 /// there, and so would replace ours: Cilium does (pkg/datapath/loader/tc.go, `upsertTCProgram`).
 const HANDLES: u32 = 0x4865_0000;
-/// linux/pkt_sched.h: `TC_H_CLSACT` as a handle and as a parent, and the places of its filters.
+/// linux/pkt_sched.h: `TC_H_CLSACT` as a handle and as a parent.
 const CLSACT: u32 = 0xffff_0000;
 const CLSACT_PARENT: u32 = 0xffff_fff1;
-const INGRESS: u32 = 0xffff_fff2;
-const EGRESS: u32 = 0xffff_fff3;
 /// linux/rtnetlink.h and linux/pkt_cls.h.
 const TCA_KIND: u16 = 1;
 const TCA_OPTIONS: u16 = 2;

@@ -2,13 +2,13 @@
 //! that is pinned.
 //!
 //! The kernel carries on without a speaker for as long as anything is pinned: meant for a speaker
-//! that is restarted, wrong for one that is gone for good. XDP goes first and the fence last, so
+//! that is restarted, wrong for one that is gone for good. The fence goes last, so
 //! that at no moment this node answers for a VIP that it must not answer for.
 
 use std::path::Path;
 use std::{fs, io};
 
-use super::programs::EGRESS;
+use super::direction::Direction;
 use super::{Datapath, clsact, netlink};
 use crate::pins::{self, LinkPin, unpin};
 use crate::{Error, link};
@@ -18,7 +18,7 @@ use crate::{Error, link};
 pub struct Detached {
     /// The interface.
     pub interface: String,
-    /// `xdp-native`, `xdp-generic` or `egress`.
+    /// `xdp-native`, `xdp-generic`, `ingress` or `egress`.
     pub program: &'static str,
 }
 
@@ -46,7 +46,7 @@ pub fn detach(pin_dir: &Path) -> Result<Removed, Error> {
     let mut removed = Removed::default();
     if is_on_bpffs != Some(true) {
         // A speaker that can pin nothing leaves no more than this.
-        removed.programs = detach_filters(|_| true).map_err(io)?;
+        removed.programs = detach_filters(|_, _| true).map_err(io)?;
         return match is_on_bpffs {
             Some(_) if removed.programs.is_empty() => Err(Error::NotBpffs(pin_dir.into())),
             _ => Ok(removed),
@@ -60,7 +60,7 @@ pub fn detach(pin_dir: &Path) -> Result<Removed, Error> {
         fs::remove_file(&path).map_err(io)?;
         removed.programs.push(Detached { interface, program: kind });
     }
-    removed.programs.extend(detach_filters(|_| true).map_err(io)?);
+    removed.programs.extend(detach_filters(|_, _| true).map_err(io)?);
     for format in formats {
         removed.pins += fs::read_dir(&format).map_err(io)?.count();
         fs::remove_dir_all(&format).map_err(io)?;
@@ -74,28 +74,32 @@ impl Datapath {
     /// Takes the programs off every interface that is not among these; returns what was taken off.
     /// `uplinks` keep the egress program, and no other.
     pub fn detach_others(&self, interfaces: &[String], uplinks: &[String]) -> Vec<Detached> {
+        let is_other = |interface: &String, kind: &str| {
+            let is_uplink = kind == Direction::Egress.label() && uplinks.contains(interface);
+            !interfaces.contains(interface) && !is_uplink
+        };
         let mut detached = Vec::new();
         for LinkPin { kind, interface, path } in pins::links(&self.pins) {
-            let is_uplink = kind == "egress" && uplinks.contains(&interface);
-            if !interfaces.contains(&interface) && !is_uplink {
+            if is_other(&interface, kind) {
                 link::detach(&path);
                 unpin(&path);
                 detached.push(Detached { interface, program: kind });
             }
         }
-        let is_other =
-            |interface: &String| !interfaces.contains(interface) && !uplinks.contains(interface);
         detached.extend(detach_filters(is_other).unwrap_or_default());
         detached
     }
 }
 
-/// Takes our clsact filters, which no pin names, off the interfaces that are chosen.
-fn detach_filters(is_chosen: impl Fn(&String) -> bool) -> io::Result<Vec<Detached>> {
+/// Takes off those of our clsact filters, which no pin names, that are chosen by interface and kind.
+fn detach_filters(is_chosen: impl Fn(&String, &str) -> bool) -> io::Result<Vec<Detached>> {
     let mut detached = Vec::new();
     for (ifindex, interface) in netlink::interfaces()? {
-        if is_chosen(&interface) && clsact::detach(ifindex, EGRESS)? {
-            detached.push(Detached { interface, program: "egress" });
+        for direction in [Direction::Ingress, Direction::Egress] {
+            let program = direction.label();
+            if is_chosen(&interface, program) && clsact::detach(ifindex, direction)? {
+                detached.push(Detached { interface: interface.clone(), program });
+            }
         }
     }
     Ok(detached)

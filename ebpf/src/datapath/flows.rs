@@ -14,16 +14,19 @@ use herald_ebpf_common::{
 use super::map_access::{failed, remove};
 use crate::Error;
 
-const V6: &str = "REVERSE";
-const V4: &str = "REVERSE4";
+const V6: [&str; 2] = ["BRIEF", "REVERSE"];
+const V4: [&str; 2] = ["BRIEF4", "REVERSE4"];
+/// The places of both kinds of maps.
+const BRIEF: usize = 0;
+const KEPT: usize = 1;
 const RECENT: &str = "RECENT";
 
 /// Pods that no longer serve a service port.
 pub(super) type Left = BTreeSet<(ServiceKey, SocketAddr)>;
 
 pub(super) struct Flows {
-    v6: HashMap<MapData, ReverseKey, ReverseValue>,
-    v4: HashMap<MapData, ReverseKey4, ReverseValue4>,
+    v6: [HashMap<MapData, ReverseKey, ReverseValue>; 2],
+    v4: [HashMap<MapData, ReverseKey4, ReverseValue4>; 2],
     recent: Array<MapData, RecentFlows>,
 }
 
@@ -31,8 +34,14 @@ impl Flows {
     /// By the pins, because others read the same maps.
     pub(super) fn open(pins: &Path) -> Result<Self, Error> {
         Ok(Self {
-            v6: pinned(pins, V6, HashMap::try_from)?,
-            v4: pinned(pins, V4, HashMap::try_from)?,
+            v6: [
+                pinned(pins, V6[BRIEF], HashMap::try_from)?,
+                pinned(pins, V6[KEPT], HashMap::try_from)?,
+            ],
+            v4: [
+                pinned(pins, V4[BRIEF], HashMap::try_from)?,
+                pinned(pins, V4[KEPT], HashMap::try_from)?,
+            ],
             recent: pinned(pins, RECENT, Array::try_from)?,
         })
     }
@@ -52,14 +61,16 @@ impl Flows {
                 let pod = (mapped(key.pod()), key.pod_port_be());
                 has_left(key.protocol(), pod, mapped(known.vip()), known.port_be())
             };
-            self.forget_v4(is_past)?;
+            self.forget_v4(BRIEF, is_past)?;
+            self.forget_v4(KEPT, is_past)?;
         }
         if left.iter().any(|(_, pod)| pod.is_ipv6()) {
             let is_past = |(key, known): &(ReverseKey, ReverseValue)| {
                 let pod = (key.pod, key.pod_port_be);
                 has_left(key.protocol as u8, pod, known.vip, known.port_be)
             };
-            self.forget_v6(is_past)?;
+            self.forget_v6(BRIEF, is_past)?;
+            self.forget_v6(KEPT, is_past)?;
         }
         Ok(())
     }
@@ -67,17 +78,18 @@ impl Flows {
     /// Forgets connections that are over: another pod may have got the next one of the same client's port, and has it
     /// still. Their last packets are looked for like those of any flow that nobody knows.
     pub(super) fn forget_ended(&mut self) -> Result<(), Error> {
-        self.forget_v4(|(key, known)| known.client_port_be() == key.client_port_be())?;
-        self.forget_v6(|(key, known)| known.client_port_be == key.client_port_be)
+        self.forget_v4(BRIEF, |(key, known)| known.client_port_be() == key.client_port_be())?;
+        self.forget_v6(BRIEF, |(key, known)| known.client_port_be == key.client_port_be)
     }
 
     fn forget_v4(
         &mut self,
+        map: usize,
         is_past: impl Fn(&(ReverseKey4, ReverseValue4)) -> bool,
     ) -> Result<(), Error> {
-        let past: Vec<_> = self.v4.iter().filter_map(Result::ok).filter(is_past).collect();
+        let past: Vec<_> = self.v4[map].iter().filter_map(Result::ok).filter(is_past).collect();
         for (key, _) in past {
-            remove(V4, &mut self.v4, &key)?;
+            remove(V4[map], &mut self.v4[map], &key)?;
             let line = RecentFlows::line(&key);
             let mut flows = self.recent.get(&line, 0).map_err(failed("read", RECENT))?;
             flows.forget(&key);
@@ -88,11 +100,12 @@ impl Flows {
 
     fn forget_v6(
         &mut self,
+        map: usize,
         is_past: impl Fn(&(ReverseKey, ReverseValue)) -> bool,
     ) -> Result<(), Error> {
-        let past: Vec<_> = self.v6.iter().filter_map(Result::ok).filter(is_past).collect();
+        let past: Vec<_> = self.v6[map].iter().filter_map(Result::ok).filter(is_past).collect();
         for (key, _) in past {
-            remove(V6, &mut self.v6, &key)?;
+            remove(V6[map], &mut self.v6[map], &key)?;
         }
         Ok(())
     }

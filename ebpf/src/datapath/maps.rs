@@ -5,9 +5,11 @@ use std::path::{Path, PathBuf};
 
 use aya::maps::{Map, MapData, MapError, MapInfo};
 use aya::{Ebpf, EbpfLoader};
+use herald_ebpf_common::capacity;
 use herald_ebpf_common::reason::REASONS;
 
 use super::map_access::failed;
+use super::mode::Mode;
 use super::programs::{PinnedMaps, Programs};
 use crate::pins::unpin;
 use crate::{Error, MAP_DEFINITIONS, OBJECT};
@@ -30,6 +32,16 @@ fn forget_names_of_others(pins: &Path) {
     }
 }
 
+/// Makes maps that are large enough for this machine's CPUs.
+fn loader() -> EbpfLoader<'static> {
+    let cpus = aya::util::nr_cpus().map_or(1, |cpus| cpus as u32);
+    let mut loader = EbpfLoader::new();
+    for (name, entries) in capacity::LRU {
+        loader.map_max_entries(name, capacity::with_cpus(entries, cpus));
+    }
+    loader
+}
+
 /// The maps that nobody has taken yet, and the programs that work on them.
 pub(super) enum Maps {
     /// An earlier process's.
@@ -39,13 +51,13 @@ pub(super) enum Maps {
 }
 
 impl Maps {
-    pub(super) fn open(pins: &Path) -> Result<Self, Error> {
-        if let Some(programs) = Programs::adopt(pins) {
+    pub(super) fn open(pins: &Path, mode: Mode) -> Result<Self, Error> {
+        if let Some(programs) = Programs::adopt(pins, mode) {
             return Ok(Self::Pinned { pins: pins.to_owned(), programs });
         }
         make_room_for_reasons(pins);
         forget_names_of_others(pins);
-        let ebpf = EbpfLoader::new()
+        let ebpf = loader()
             .default_map_pin_directory(pins)
             .load(OBJECT)
             .map_err(|source| Error::Load(Box::new(source)))?;
@@ -61,8 +73,7 @@ impl Maps {
         for definition in object[MAP_DEFINITIONS].chunks_exact_mut(DEFINITION) {
             definition[DEFINITION - 4..].fill(0);
         }
-        let ebpf =
-            EbpfLoader::new().load(&object).map_err(|source| Error::Load(Box::new(source)))?;
+        let ebpf = loader().load(&object).map_err(|source| Error::Load(Box::new(source)))?;
         Ok(Self::Loaded { ebpf: Box::new(ebpf), pinned: None })
     }
 
@@ -86,11 +97,13 @@ impl Maps {
     }
 
     /// The programs, once the maps are taken.
-    pub(super) fn into_programs(self, pins: &Path) -> Result<Programs, Error> {
+    pub(super) fn into_programs(self, pins: &Path, mode: Mode) -> Result<Programs, Error> {
         match self {
             Self::Pinned { programs, .. } => Ok(programs),
-            Self::Loaded { ebpf, pinned: Some(pinned) } => Programs::load(*ebpf, &pinned, pins),
-            Self::Loaded { ebpf, pinned: None } => Programs::load_unpinned(*ebpf),
+            Self::Loaded { ebpf, pinned: Some(pinned) } => {
+                Programs::load(*ebpf, &pinned, pins, mode)
+            }
+            Self::Loaded { ebpf, pinned: None } => Programs::load_unpinned(*ebpf, mode),
         }
     }
 }

@@ -1,14 +1,14 @@
-//! How XDP runs on an interface: what is asked for, and what it got.
+//! Where the programs see what arrives at an interface: what is asked for, and what it got.
 
 use std::fmt;
 
-/// How XDP runs on an interface.
+/// Where packets that arrive are seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// In the driver.
+    /// By XDP in the driver: the most packets a second, but many cards stop aggregating for it.
     Native,
-    /// In the stack, before anything else (`generic`): slower, works with every driver.
-    Generic,
+    /// At tc, behind the aggregation: works on every interface, and costs other traffic nothing.
+    Tc,
 }
 
 impl Mode {
@@ -16,7 +16,7 @@ impl Mode {
     pub const fn label(self) -> &'static str {
         match self {
             Self::Native => "native",
-            Self::Generic => "generic",
+            Self::Tc => "tc",
         }
     }
 }
@@ -24,12 +24,18 @@ impl Mode {
 /// Which mode is asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wanted {
-    /// Native, else generic; generic on interfaces that take native XDP but do not carry it.
-    Auto,
-    /// As `Auto`, but native also on a veth, whose other end somebody has prepared for it.
-    PreferNative,
-    /// This one or none.
+    /// This one as soon as it can be had, and the other one until then.
+    Preferred(Mode),
+    /// This one at once, or none.
     Only(Mode),
+}
+
+impl Wanted {
+    /// The mode.
+    pub const fn mode(self) -> Mode {
+        let (Self::Preferred(mode) | Self::Only(mode)) = self;
+        mode
+    }
 }
 
 /// The mode an interface got.
@@ -37,25 +43,24 @@ pub enum Wanted {
 pub struct Attached {
     /// The mode.
     pub mode: Mode,
-    /// Why not native, if native was wanted.
+    /// Why it is not the wanted one.
     pub cause: Option<Cause>,
 }
 
-/// Why an interface is in generic mode although native was wanted.
+/// Why an interface is not in the wanted mode.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// The driver refuses the program, with these words.
+    /// The driver refuses the XDP program, with these words.
     Refused(String),
+    /// Somebody else's XDP program is there, as these words say.
+    Occupied(String),
     /// The kernel runs the program in the drivers of the bond's ports (drivers/net/bonding,
     /// `bond_xdp_set`). There it sees the port's index, under which no VIP is known, and a port that
     /// is not active would answer too.
     Bond,
-    /// A veth delivers what native XDP sends only if its other end has a program or GRO, and loses
-    /// the mark that a checksum is still to be computed (drivers/net/veth.c, `veth_xdp_xmit`).
-    Veth,
-    /// It was so before this process.
-    Kept,
-    /// The card may lose its link for a moment if native XDP is attached, and the caller did not want
+    /// Cards take tags off before XDP sees a frame (rx-vlan-offload).
+    Vlans,
+    /// The card may lose its link for a moment if native XDP comes or goes, and the caller did not want
     /// that now.
     Later,
 }
@@ -63,13 +68,14 @@ pub enum Cause {
 impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Refused(words) => words,
+            Self::Refused(words) | Self::Occupied(words) => words,
             Self::Bond => {
                 "a bond would run native XDP on each of its ports, which answer one by one"
             }
-            Self::Veth => "a veth can lose what native XDP sends",
-            Self::Kept => "as it was found: to try native would take the program off for a moment",
-            Self::Later => "the card may lose its link for a moment when native XDP is attached",
+            Self::Vlans => {
+                "native XDP would take the frames of the card's VLANs for the card's own"
+            }
+            Self::Later => "the card may lose its link for a moment when native XDP comes or goes",
         })
     }
 }

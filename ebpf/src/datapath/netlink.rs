@@ -23,10 +23,17 @@ pub(super) fn index(interface: &str) -> io::Result<u32> {
 
 /// All interfaces of this thread's network namespace: index and name.
 pub(super) fn interfaces() -> io::Result<Vec<(u32, String)>> {
+    let named =
+        |(index, link): (u32, Vec<u8>)| Some((index, text(attribute(&link, libc::IFLA_IFNAME)?)?));
+    Ok(links()?.into_iter().filter_map(named).collect())
+}
+
+/// The same with all their attributes.
+pub(super) fn links() -> io::Result<Vec<(u32, Vec<u8>)>> {
     let answers = ask(libc::RTM_GETLINK, libc::NLM_F_DUMP, &[0; LINK_HEADER])?;
     let read = |(_, body): (u16, Vec<u8>)| {
         let index = u32::from_ne_bytes(body.get(4..8)?.try_into().ok()?);
-        Some((index, text(attribute(body.get(LINK_HEADER..)?, libc::IFLA_IFNAME)?)?))
+        Some((index, body.get(LINK_HEADER..)?.to_vec()))
     };
     Ok(answers.into_iter().filter_map(read).collect())
 }

@@ -4,7 +4,6 @@
 
 use std::fmt;
 
-use super::mode::Mode;
 use super::netlink::{self, attribute, attributes};
 
 /// An XDP program on an interface.
@@ -14,8 +13,8 @@ pub struct Occupant {
     pub id: u32,
     /// Its name, if it has one; to ask for it takes CAP_SYS_ADMIN.
     pub name: Option<String>,
-    /// How it runs; none if in hardware, or in several ways.
-    pub mode: Option<Mode>,
+    /// `native` or `generic`; none if in hardware, or in several ways.
+    pub mode: Option<&'static str>,
 }
 
 impl fmt::Display for Occupant {
@@ -25,10 +24,15 @@ impl fmt::Display for Occupant {
         }
         write!(f, "program id {}", self.id)?;
         match self.mode {
-            Some(mode) => write!(f, ", {}", mode.label()),
+            Some(mode) => write!(f, ", {mode}"),
             None => Ok(()),
         }
     }
+}
+
+/// Whether an interface has an XDP program, whoever's it is.
+pub fn is_occupied(interface: &str) -> bool {
+    netlink::link(interface).is_ok_and(|link| read(&link).is_some())
 }
 
 /// The program on an interface, if there is one and the kernel says so.
@@ -55,7 +59,7 @@ const ATTACHED_DRV: u8 = 1;
 const ATTACHED_SKB: u8 = 2;
 
 /// The program's number and mode among a link's attributes (pure).
-fn read(link: &[u8]) -> Option<(u32, Option<Mode>)> {
+fn read(link: &[u8]) -> Option<(u32, Option<&'static str>)> {
     let nested = attribute(link, IFLA_XDP)?;
     let mut id = None;
     let mut mode = None;
@@ -63,8 +67,8 @@ fn read(link: &[u8]) -> Option<(u32, Option<Mode>)> {
         match kind {
             IFLA_XDP_ATTACHED => {
                 mode = match *value.first()? {
-                    ATTACHED_DRV => Some(Mode::Native),
-                    ATTACHED_SKB => Some(Mode::Generic),
+                    ATTACHED_DRV => Some("native"),
+                    ATTACHED_SKB => Some("generic"),
                     _ => None,
                 };
             }
@@ -103,8 +107,8 @@ mod tests {
         let generic = [encoded(IFLA_XDP_ATTACHED, &[2]), encoded(4, &78_u32.to_ne_bytes())];
         let none = encoded(IFLA_XDP_ATTACHED, &[0]);
         let both = [encoded(IFLA_XDP_ATTACHED, &[4]), encoded(7, &79_u32.to_ne_bytes())];
-        assert_eq!(read(&message(&native.concat())), Some((77, Some(Mode::Native))));
-        assert_eq!(read(&message(&generic.concat())), Some((78, Some(Mode::Generic))));
+        assert_eq!(read(&message(&native.concat())), Some((77, Some("native"))));
+        assert_eq!(read(&message(&generic.concat())), Some((78, Some("generic"))));
         assert_eq!(read(&message(&none)), None);
         assert_eq!(read(&message(&both.concat())), Some((79, None)));
     }

@@ -1,4 +1,4 @@
-//! The two programs (edge): loaded once per boot and version, pinned, and taken over by the next
+//! The programs (edge): loaded once per boot and version, pinned, and taken over by the next
 //! process.
 //!
 //! The verifier looks at every path through the programs: 0.4 s of a quiet CPU, 7 to 11 s on a
@@ -18,20 +18,23 @@ use std::thread;
 
 use aya::Ebpf;
 use aya::maps::MapInfo;
-use aya::programs::{SchedClassifier, Xdp};
+use aya::programs::{Program, SchedClassifier, Xdp};
 use aya_obj::Object;
 use aya_obj::programs::XdpAttachType;
 
+use super::direction::Direction;
+use super::mode::Mode;
 use crate::pins::{self, unpin};
 use crate::{Error, OBJECT};
 
 pub(super) const XDP: &str = "herald_xdp";
-pub(super) const EGRESS: &str = "herald_egress";
+const INGRESS: &str = Direction::Ingress.program();
+const EGRESS: &str = Direction::Egress.program();
 
 /// The programs.
 pub(super) enum Programs {
-    /// Those of a process before this one.
-    Kept(Box<(Xdp, SchedClassifier)>),
+    /// Those of a process before this one, by their names.
+    Kept(BTreeMap<&'static str, Program>),
     /// Those that this process has loaded.
     Loaded(Ebpf),
 }
@@ -40,8 +43,8 @@ impl Programs {
     /// Takes over the pinned programs if they are these ones and work on all maps that are pinned:
     /// then the object need not be loaded, for which aya reads and parses the types of the whole
     /// kernel: 5 MB, a fifth of the processor time until a speaker has its session again.
-    pub(super) fn adopt(pins: &Path) -> Option<Self> {
-        Self::kept(&PinnedMaps::in_directory(pins), pins)
+    pub(super) fn adopt(pins: &Path, mode: Mode) -> Option<Self> {
+        Self::kept(&PinnedMaps::in_directory(pins), pins, mode)
     }
 
     /// Whether the pinned programs are these ones, whatever else is pinned: no other version ran after this
@@ -49,77 +52,108 @@ impl Programs {
     pub(super) fn are_ours(pins: &Path) -> bool {
         let Ok(object) = Object::parse(OBJECT) else { return false };
         let maps = PinnedMaps::named(object.maps.into_keys(), pins);
-        own_pins(&maps, pins).iter().all(|pin| pin.exists())
+        pin(pins, EGRESS, OBJECT, &maps).exists()
     }
 
     /// Takes over the pinned programs if they are these ones; loads and pins them otherwise.
-    pub(super) fn load(mut ebpf: Ebpf, maps: &PinnedMaps, pins: &Path) -> Result<Self, Error> {
-        if let Some(kept) = Self::kept(maps, pins) {
+    pub(super) fn load(
+        mut ebpf: Ebpf,
+        maps: &PinnedMaps,
+        pins: &Path,
+        mode: Mode,
+    ) -> Result<Self, Error> {
+        if let Some(kept) = Self::kept(maps, pins, mode) {
             return Ok(kept);
         }
-        let [xdp_pin, egress_pin] = own_pins(maps, pins);
         forget_all_but(pins, &[]);
-        load(&mut ebpf)?;
-        // Without these pins the next process only starts more slowly.
-        if let Err(error) = xdp(&mut ebpf)?.pin(&xdp_pin).and(egress(&mut ebpf)?.pin(&egress_pin)) {
-            tracing::warn!(%error, "cannot pin the programs");
+        load(&mut ebpf, mode)?;
+        let mut loaded = Self::Loaded(ebpf);
+        for name in needed(mode) {
+            // Without these pins the next process only starts more slowly.
+            if let Err(error) = loaded.named(name)?.pin(pin(pins, name, OBJECT, maps)) {
+                tracing::warn!(%error, "cannot pin the programs");
+            }
         }
-        Ok(Self::Loaded(ebpf))
+        Ok(loaded)
     }
 
     /// Loads the programs for this process alone.
-    pub(super) fn load_unpinned(mut ebpf: Ebpf) -> Result<Self, Error> {
-        load(&mut ebpf)?;
+    pub(super) fn load_unpinned(mut ebpf: Ebpf, mode: Mode) -> Result<Self, Error> {
+        load(&mut ebpf, mode)?;
         Ok(Self::Loaded(ebpf))
     }
 
-    /// Both pinned programs, if both are there.
-    fn kept(maps: &PinnedMaps, pins: &Path) -> Option<Self> {
-        let [xdp_pin, egress_pin] = own_pins(maps, pins);
-        let xdp = Xdp::from_pin(&xdp_pin, XdpAttachType::Interface).ok()?;
-        let egress = SchedClassifier::from_pin(&egress_pin).ok()?;
-        forget_all_but(pins, &[&xdp_pin, &egress_pin]);
+    /// The pinned programs, if all are there that are needed.
+    fn kept(maps: &PinnedMaps, pins: &Path, mode: Mode) -> Option<Self> {
+        let ours: Vec<_> = needed(mode).iter().map(|name| pin(pins, name, OBJECT, maps)).collect();
+        let open = |(&name, pin): (&&'static str, &PathBuf)| {
+            let program = match name {
+                XDP => Xdp::from_pin(pin, XdpAttachType::Interface).map(Program::Xdp),
+                _ => SchedClassifier::from_pin(pin).map(Program::SchedClassifier),
+            };
+            Some((name, program.ok()?))
+        };
+        let kept = needed(mode).iter().zip(&ours).map(open).collect::<Option<_>>()?;
+        forget_all_but(pins, &ours);
         tracing::info!("taking over the programs of the process before");
-        Some(Self::Kept(Box::new((xdp, egress))))
+        Some(Self::Kept(kept))
     }
 
     pub(super) fn xdp(&mut self) -> Result<&mut Xdp, Error> {
-        match self {
-            Self::Kept(kept) => Ok(&mut kept.0),
-            Self::Loaded(ebpf) => xdp(ebpf),
-        }
+        self.named(XDP)?.try_into().map_err(|_| Error::Missing(XDP))
     }
 
-    /// The kernel's number for the egress program.
-    pub(super) fn egress_id(&self) -> Option<u32> {
-        let egress: &SchedClassifier = match self {
-            Self::Kept(kept) => &kept.1,
-            Self::Loaded(ebpf) => ebpf.program(EGRESS)?.try_into().ok()?,
+    pub(super) fn tc(&mut self, direction: Direction) -> Result<&mut SchedClassifier, Error> {
+        let name = direction.program();
+        self.named(name)?.try_into().map_err(|_| Error::Missing(name))
+    }
+
+    /// The kernel's number for a program at tc.
+    pub(super) fn id(&self, direction: Direction) -> Option<u32> {
+        let program = match self {
+            Self::Kept(kept) => kept.get(direction.program()),
+            Self::Loaded(ebpf) => ebpf.program(direction.program()),
         };
-        Some(egress.info().ok()?.id())
+        Some(program?.info().ok()?.id())
     }
 
-    pub(super) fn egress(&mut self) -> Result<&mut SchedClassifier, Error> {
-        match self {
-            Self::Kept(kept) => Ok(&mut kept.1),
-            Self::Loaded(ebpf) => egress(ebpf),
-        }
+    fn named(&mut self, name: &'static str) -> Result<&mut Program, Error> {
+        let program = match self {
+            Self::Kept(kept) => kept.get_mut(name),
+            Self::Loaded(ebpf) => ebpf.program_mut(name),
+        };
+        program.ok_or(Error::Missing(name))
     }
 }
 
-fn load(ebpf: &mut Ebpf) -> Result<(), Error> {
+/// The programs of a mode, and of the one that takes its place when it fails.
+const fn needed(mode: Mode) -> &'static [&'static str] {
+    match mode {
+        Mode::Native => &[XDP, INGRESS, EGRESS],
+        Mode::Tc => &[INGRESS, EGRESS],
+    }
+}
+
+fn load(ebpf: &mut Ebpf, mode: Mode) -> Result<(), Error> {
     tracing::info!("loading the programs, which the kernel verifies: seconds on a busy machine");
     let mut programs: BTreeMap<_, _> = ebpf.programs_mut().collect();
-    let egress = programs.remove(EGRESS).ok_or(Error::Missing(EGRESS))?;
-    let xdp = programs.remove(XDP).ok_or(Error::Missing(XDP))?;
-    let egress: &mut SchedClassifier = egress.try_into().map_err(|_| Error::Missing(EGRESS))?;
-    let xdp: &mut Xdp = xdp.try_into().map_err(|_| Error::Missing(XDP))?;
-    // Both at once, where there is a CPU for each.
+    // All at once, where there is a CPU for each.
     thread::scope(|threads| {
-        let loading = threads.spawn(|| egress.load());
-        let loaded = xdp.load().map_err(|source| Error::program(XDP, source));
-        let other = loading.join().unwrap_or_else(|panic| resume_unwind(panic));
-        loaded.and(other.map_err(|source| Error::program(EGRESS, source)))
+        let start = |&name: &&'static str| {
+            let program = programs.remove(name);
+            threads.spawn(move || {
+                let loaded = match program {
+                    Some(Program::Xdp(program)) => program.load(),
+                    Some(Program::SchedClassifier(program)) => program.load(),
+                    _ => return Err(Error::Missing(name)),
+                };
+                loaded.map_err(|source| Error::program(name, source))
+            })
+        };
+        let loading: Vec<_> = needed(mode).iter().map(start).collect();
+        loading
+            .into_iter()
+            .try_for_each(|it| it.join().unwrap_or_else(|panic| resume_unwind(panic)))
     })
 }
 
@@ -147,11 +181,6 @@ impl PinnedMaps {
     }
 }
 
-/// Where the programs made of our object for these maps are pinned.
-fn own_pins(maps: &PinnedMaps, pins: &Path) -> [PathBuf; 2] {
-    [XDP, EGRESS].map(|name| pin(pins, name, OBJECT, maps))
-}
-
 /// Where a program made of this object for these maps is pinned.
 fn pin(pins: &Path, name: &str, object: &[u8], maps: &PinnedMaps) -> PathBuf {
     let mut digest = DefaultHasher::new();
@@ -161,22 +190,12 @@ fn pin(pins: &Path, name: &str, object: &[u8], maps: &PinnedMaps) -> PathBuf {
 
 /// Removes the pins of all other programs. Where one is still attached, it stays until it is
 /// replaced.
-fn forget_all_but(pins: &Path, ours: &[&Path]) {
+fn forget_all_but(pins: &Path, ours: &[PathBuf]) {
     for path in pins::programs(pins) {
-        if !ours.contains(&path.as_path()) {
+        if !ours.contains(&path) {
             unpin(&path);
         }
     }
-}
-
-fn xdp(ebpf: &mut Ebpf) -> Result<&mut Xdp, Error> {
-    let program = ebpf.program_mut(XDP).ok_or(Error::Missing(XDP))?;
-    program.try_into().map_err(|_| Error::Missing(XDP))
-}
-
-fn egress(ebpf: &mut Ebpf) -> Result<&mut SchedClassifier, Error> {
-    let program = ebpf.program_mut(EGRESS).ok_or(Error::Missing(EGRESS))?;
-    program.try_into().map_err(|_| Error::Missing(EGRESS))
 }
 
 #[cfg(test)]

@@ -20,8 +20,8 @@ pub struct Samples {
     ring: RingBuf<MapData>,
     sampling: Array<MapData, u32>,
     sampler: PerCpuArray<MapData, Sampler>,
-    reverse: HashMap<MapData, ReverseKey, ReverseValue>,
-    reverse4: HashMap<MapData, ReverseKey4, ReverseValue4>,
+    reverse: [HashMap<MapData, ReverseKey, ReverseValue>; 2],
+    reverse4: [HashMap<MapData, ReverseKey4, ReverseValue4>; 2],
 }
 
 /// What became of samples in the kernel since the maps were first pinned, over all CPUs.
@@ -41,8 +41,14 @@ impl Samples {
             ring: maps.take("SAMPLES", RingBuf::try_from)?,
             sampling: maps.take("SAMPLING", Array::try_from)?,
             sampler: maps.take("SAMPLER", PerCpuArray::try_from)?,
-            reverse: maps.take("REVERSE", HashMap::try_from)?,
-            reverse4: maps.take("REVERSE4", HashMap::try_from)?,
+            reverse: [
+                maps.take("REVERSE", HashMap::try_from)?,
+                maps.take("BRIEF", HashMap::try_from)?,
+            ],
+            reverse4: [
+                maps.take("REVERSE4", HashMap::try_from)?,
+                maps.take("BRIEF4", HashMap::try_from)?,
+            ],
         })
     }
 
@@ -80,7 +86,7 @@ impl Samples {
                 let end =
                     |it: SocketAddrV4| (u32::from_ne_bytes(it.ip().octets()), it.port().to_be());
                 let key = ReverseKey4::new(end(pod), end(client), protocol);
-                let known = self.reverse4.get(&key, 0).ok()?;
+                let known = self.reverse4.iter().find_map(|map| map.get(&key, 0).ok())?;
                 (mapped(known.vip()), known.port_be())
             }
             _ => {
@@ -91,7 +97,7 @@ impl Samples {
                     client_port_be: client.port().to_be(),
                     protocol: u32::from(protocol),
                 };
-                let known = self.reverse.get(&key, 0).ok()?;
+                let known = self.reverse.iter().find_map(|map| map.get(&key, 0).ok())?;
                 (known.vip, known.port_be)
             }
         };

@@ -2,10 +2,11 @@
 //! the node's routes say so, and need the VIP as their source there as well.
 
 use super::Datapath;
+use super::direction::Direction;
 use crate::Error;
 
 impl Datapath {
-    /// Attaches the egress program to an interface that has no XDP program of ours, or puts it in
+    /// Attaches the egress program to an interface that is not served, or puts it in
     /// place of the one that an earlier process left there.
     ///
     /// # Errors
@@ -14,17 +15,17 @@ impl Datapath {
     pub fn attach_to_uplink(&mut self, interface: &str) -> Result<(), Error> {
         if self.unpinned.is_some() {
             // No pin says what of ours is there already.
-            self.detach_egress(interface);
+            self.detach_tc(interface, Direction::Egress);
         }
-        let attached = self.attach_egress(interface);
+        let attached = self.attach_tc(interface, Direction::Egress);
         if attached.is_err() {
-            self.detach_egress(interface);
+            self.detach_tc(interface, Direction::Egress);
         }
         attached
     }
 
     /// Takes the egress program off an interface; nothing happens if it is not attached.
     pub fn detach_from_uplink(&mut self, interface: &str) {
-        self.detach_egress(interface);
+        self.detach_tc(interface, Direction::Egress);
     }
 }

@@ -52,7 +52,7 @@ fn the_kernel_answers_what_the_responder_answers() {
     });
     let answered = Cell::new(0);
     let result = runner.run(&mutated(), |frame| {
-        let (action, out, reason) = kernel.borrow_mut().xdp(&frame);
+        let (action, out, reason) = kernel.borrow_mut().arrive(&frame);
         if reason == "echo_answered" {
             // A question mutated into an echo request: that is not the responder's business.
             prop_assert_eq!(action, Action::Transmit);

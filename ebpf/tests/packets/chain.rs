@@ -13,13 +13,13 @@ use aya::programs::links::FdLink;
 use aya::programs::tc::TcAttachOptions;
 use aya::programs::{LinkOrder, TcAttachType};
 use herald_ebpf::common::PIN_FORMAT;
-use herald_ebpf::{FilterChanges, Mode, Picture, Wanted};
+use herald_ebpf::{Direction, FilterChanges, Mode, Picture, Wanted};
 
 use crate::build::arp;
 use crate::kernel::{IFINDEX, Kernel};
 use crate::{BROADCAST, CLIENT, CLIENT4, OURS, Pods, VIP4, picture};
 
-const GENERIC: Wanted = Wanted::Only(Mode::Generic);
+const TC: Wanted = Wanted::Only(Mode::Tc);
 /// Verdicts of the other program: the packet leaves and no further program sees it, as Cilium's
 /// has it; or it is dropped.
 const LEAVES: u32 = 0;
@@ -31,7 +31,7 @@ fn sees_what_a_program_that_came_before_ends() {
         let mut kernel = kernel(hook);
         let other = Other::attach(&kernel, hook, LEAVES, Place::First);
         assert!(announces(), "the other program lets it leave");
-        kernel.datapath.attach("lo", GENERIC).unwrap();
+        kernel.datapath.attach("lo", TC).unwrap();
         assert!(!announces(), "the fence stops it");
         assert_eq!(kernel.counters().get("fence_dropped_arp"), Some(&1));
         assert_eq!(others(&mut kernel), [(other.id, false)]);
@@ -42,7 +42,7 @@ fn sees_what_a_program_that_came_before_ends() {
 fn lets_a_program_that_came_later_see_all_packets() {
     for hook in Hook::all() {
         let mut kernel = kernel(hook);
-        kernel.datapath.attach("lo", GENERIC).unwrap();
+        kernel.datapath.attach("lo", TC).unwrap();
         assert!(asks());
         assert_eq!(others(&mut kernel), []);
         let other = Other::attach(&kernel, hook, DROPPED, Place::Last);
@@ -55,15 +55,18 @@ fn lets_a_program_that_came_later_see_all_packets() {
 fn goes_before_a_program_that_was_put_first_later() {
     for hook in Hook::all() {
         let mut kernel = kernel(hook);
-        kernel.datapath.attach("lo", GENERIC).unwrap();
-        assert!(!kernel.datapath.put_first_at_egress("lo").unwrap());
+        kernel.datapath.attach("lo", TC).unwrap();
+        assert!(!kernel.datapath.put_first("lo", Direction::Egress).unwrap());
         for _ in 0..3 {
             let other = Other::attach(&kernel, hook, LEAVES, Place::First);
             assert!(announces(), "the other program lets it leave");
-            assert!(kernel.datapath.put_first_at_egress("lo").unwrap());
+            assert!(kernel.datapath.put_first("lo", Direction::Egress).unwrap());
             assert!(!announces(), "the fence stops it");
             assert!(others(&mut kernel).contains(&(other.id, false)));
-            assert!(!kernel.datapath.put_first_at_egress("lo").unwrap(), "it is the first now");
+            assert!(
+                !kernel.datapath.put_first("lo", Direction::Egress).unwrap(),
+                "it is the first now"
+            );
         }
     }
 }
@@ -72,7 +75,7 @@ fn goes_before_a_program_that_was_put_first_later() {
 #[test]
 fn is_not_replaced_by_a_filter_of_a_usual_handle() {
     let mut kernel = kernel(Hook::Filter);
-    kernel.datapath.attach("lo", GENERIC).unwrap();
+    kernel.datapath.attach("lo", TC).unwrap();
     let ours = filters().lines().find(|line| line.contains("herald")).unwrap().to_owned();
     for handle in [1, 2] {
         let pin = kernel.directory.path().join(format!("other-{handle}"));
@@ -81,28 +84,28 @@ fn is_not_replaced_by_a_filter_of_a_usual_handle() {
         assert!(run("tc", &format!("filter replace dev lo egress {filter}")));
         assert!(filters().contains(&ours), "{}", filters());
     }
-    assert!(kernel.datapath.put_first_at_egress("lo").unwrap());
+    assert!(kernel.datapath.put_first("lo", Direction::Egress).unwrap());
     assert!(!announces());
     // A classic program, which lets everything leave.
     let classic = ["bytecode", "1,6 0 0 4294967295,"];
     let filter = "filter add dev lo egress prio 1 bpf".split(' ').chain(classic);
     assert!(Command::new("tc").args(filter).status().unwrap().success());
     assert!(announces());
-    assert!(kernel.datapath.put_first_at_egress("lo").unwrap());
+    assert!(kernel.datapath.put_first("lo", Direction::Egress).unwrap());
     assert!(!announces());
 }
 
 #[test]
 fn comes_back_where_all_filters_were_taken_off() {
     let mut kernel = kernel(Hook::Filter);
-    kernel.datapath.attach("lo", GENERIC).unwrap();
+    kernel.datapath.attach("lo", TC).unwrap();
     let mut changes = FilterChanges::listen().unwrap();
     assert!(!changes.take());
     for taken_off in ["filter del dev lo egress", "qdisc del dev lo clsact"] {
         assert!(run("tc", taken_off));
         assert!(changes.take(), "{taken_off}");
         assert!(announces());
-        assert!(kernel.datapath.put_first_at_egress("lo").unwrap());
+        assert!(kernel.datapath.put_first("lo", Direction::Egress).unwrap());
         assert!(!announces());
         assert!(changes.take(), "its own changes are told as well");
         assert!(!changes.take());
@@ -121,14 +124,14 @@ fn goes_first_where_an_earlier_speaker_was_last() {
     let pin = kernel.directory.path().join(PIN_FORMAT).join("egress-lo");
     for is_same_version in [false, true] {
         let speaker = if is_same_version { &mut kernel } else { &mut earlier };
-        let program = speaker.datapath.egress_program().unwrap();
+        let program = speaker.datapath.tc_program(Direction::Egress).unwrap();
         let order = TcAttachOptions::TcxOrder(LinkOrder::last());
         let id = program.attach_with_options("lo", TcAttachType::Egress, order).unwrap();
         let link = FdLink::try_from(program.take_link(id).unwrap()).unwrap();
         link.pin(&pin).unwrap();
         assert!(announces(), "the earlier link is behind the other program");
         for _ in 0..2 {
-            kernel.datapath.attach("lo", GENERIC).unwrap();
+            kernel.datapath.attach("lo", TC).unwrap();
             assert!(!announces(), "the fence stops it");
             assert_eq!(others(&mut kernel).len(), 1, "the earlier link is gone");
         }
@@ -140,7 +143,7 @@ fn goes_first_where_an_earlier_speaker_was_last() {
 fn leaves_nothing_but_the_other_program() {
     for hook in Hook::all() {
         let mut kernel = kernel(hook);
-        kernel.datapath.attach("lo", GENERIC).unwrap();
+        kernel.datapath.attach("lo", TC).unwrap();
         let other = Other::attach(&kernel, hook, LEAVES, Place::Last);
         kernel.datapath.detach("lo");
         assert!(announces());

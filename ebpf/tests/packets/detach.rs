@@ -12,10 +12,10 @@ fn nothing_is_left_of_a_speaker_that_is_gone_for_good() {
     // SAFETY: takes a number.
     assert_eq!(unsafe { libc::unshare(libc::CLONE_NEWNET) }, 0);
     let pins = kernel.directory.path();
-    let both = ["xdp-generic", "egress"]
+    let both = ["ingress", "egress"]
         .map(|program| Detached { interface: "lo".to_owned(), program })
         .to_vec();
-    let wanted = Wanted::Only(Mode::Generic);
+    let wanted = Wanted::Only(Mode::Tc);
 
     kernel.datapath.attach("lo", wanted).unwrap();
     let lo = ["lo".to_owned()];

@@ -55,7 +55,7 @@ fn an_error_tells_the_client_of_its_own_packet() {
             let packet = error(from, client, is_too_big, &quote);
             kernel.leaves_alone(&packet, "of a flow that nobody knows");
         }
-        let _ = kernel.xdp(&request.bytes());
+        let _ = kernel.arrive(&request.bytes());
         for (name, from, seen_from, is_too_big) in rows {
             let packet = error(from, client, is_too_big, &quote);
             let expected = error(seen_from, client, is_too_big, &own(&request));
@@ -79,8 +79,8 @@ fn an_error_about_a_flow_that_the_pod_knows_by_another_port_has_the_clients_own(
     let mut kernel = Kernel::with(&wanted);
     for first in requests().into_iter().filter(|request| request.protocol != SCTP) {
         let second = Frame { to: (first.to.ip(), 81).into(), ..first.clone() };
-        let _ = kernel.xdp(&first.bytes());
-        let quote = kernel.xdp(&second.bytes()).1.split_off(14);
+        let _ = kernel.arrive(&first.bytes());
+        let quote = kernel.arrive(&second.bytes()).1.split_off(14);
         assert_ne!(quote, delivered(&second).bytes().split_off(14), "from another port");
         let (from, client) = (node(first.to.ip()), first.from.ip());
         let expected = error(from, client, true, &own(&second));
@@ -95,7 +95,7 @@ fn an_error_about_a_flow_that_the_pod_knows_by_another_port_has_the_clients_own(
 fn an_error_that_quotes_little_is_told_as_well() {
     let mut kernel = Kernel::with(&picture(Pods::Here));
     for request in requests() {
-        let _ = kernel.xdp(&request.bytes());
+        let _ = kernel.arrive(&request.bytes());
         let vip = request.to.ip();
         let short = |mut quote: Vec<u8>| {
             quote.truncate(if vip.is_ipv4() { 20 + 8 } else { 40 + 8 });
@@ -112,7 +112,7 @@ fn a_checksum_that_was_not_computed_is_not_either_in_a_quote() {
     let mut kernel = Kernel::with(&picture(Pods::Here));
     let request = &requests()[2];
     assert_eq!((request.protocol, request.to.is_ipv4()), (UDP, true));
-    let _ = kernel.xdp(&request.bytes());
+    let _ = kernel.arrive(&request.bytes());
     let without = |frame: &Frame| {
         let mut quote = frame.bytes().split_off(14);
         quote[20 + 6..20 + 8].fill(0);
@@ -126,7 +126,7 @@ fn a_checksum_that_was_not_computed_is_not_either_in_a_quote() {
 fn leaves_other_icmp_alone() {
     let mut kernel = Kernel::with(&picture(Pods::Here));
     for request in requests().iter().filter(|request| request.protocol == TCP) {
-        let _ = kernel.xdp(&request.bytes());
+        let _ = kernel.arrive(&request.bytes());
         let (vip, client) = (request.to.ip(), request.from.ip());
         let quote = |frame: &Frame| frame.bytes().split_off(14);
         let told = delivered(request);

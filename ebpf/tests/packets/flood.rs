@@ -94,12 +94,12 @@ fn requests_with_forged_addresses_of_the_cluster_do_not_touch_its_own_flows() {
     for request in requests() {
         let source = if request.to.is_ipv4() { ip("10.244.7.7") } else { ip("fd00:244:7::7") };
         let forged = Frame { from: (source, 5_000).into(), ..request.clone() };
-        let (action, _, reason) = kernel.xdp(&forged.bytes());
+        let (action, _, reason) = kernel.arrive(&forged.bytes());
         assert_eq!((action, reason), (Action::Drop, "drop_source_inside"), "{forged:?}");
         let from = pod(request.to.ip(), true);
         let own = Frame { destination: CLIENT, source: OURS, from, to: forged.from, ..forged };
         kernel.leaves_alone(&own.bytes(), "between pods");
-        let (action, _, reason) = kernel.xdp(&request.bytes());
+        let (action, _, reason) = kernel.arrive(&request.bytes());
         assert_eq!((action, reason), (Action::Pass, "delivered"), "{request:?}");
     }
     // Ports that speakers themselves ask, to test each other.
@@ -109,6 +109,6 @@ fn requests_with_forged_addresses_of_the_cluster_do_not_touch_its_own_flows() {
     for request in requests() {
         let source = if request.to.is_ipv4() { ip("10.244.7.7") } else { ip("fd00:244:7::7") };
         let own = Frame { from: (source, 5_000).into(), ..request };
-        assert_eq!(kernel.xdp(&own.bytes()).2, "delivered", "{own:?}");
+        assert_eq!(kernel.arrive(&own.bytes()).2, "delivered", "{own:?}");
     }
 }

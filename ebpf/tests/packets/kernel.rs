@@ -4,13 +4,24 @@
 use std::collections::BTreeMap;
 use std::ffi::CString;
 use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
 use std::time::Duration;
 
-use aya::programs::{ProgramError, TestRun, TestRunOptions};
-use herald_ebpf::{Datapath, Picture, SessionFence};
+use aya::programs::{ProgramError, TestRun, TestRunOptions, TestRunResult};
+use herald_ebpf::{DRAIN, Datapath, Direction, Mode, Picture, SessionFence};
 use tempfile::TempDir;
 
 pub const IFINDEX: u32 = 1;
+
+/// Where packets arrive: these tests are built once for each hook.
+pub fn mode() -> Mode {
+    if env!("CARGO_CRATE_NAME") == "packets_at_tc" { Mode::Tc } else { Mode::Native }
+}
+
+/// The data plane of a process that starts.
+pub fn open(pins: &Path) -> (Datapath, SessionFence) {
+    Datapath::open_with(pins, DRAIN, mode()).unwrap()
+}
 
 /// What a program did with a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,31 +42,31 @@ impl Kernel {
     pub fn with(picture: &Picture) -> Self {
         let directory = TempDir::new().unwrap();
         mount_bpffs(&directory);
-        let (mut datapath, mut fence) = Datapath::open(directory.path()).unwrap();
+        let (mut datapath, mut fence) = open(directory.path());
         datapath.apply(picture).unwrap();
         fence.set(Duration::MAX).unwrap();
         Self { datapath, fence, directory }
     }
 
-    /// Runs the XDP program; returns the action, the packet after it, and the reason counted.
-    pub fn xdp(&mut self, packet: &[u8]) -> (Action, Vec<u8>, &'static str) {
+    /// Runs the hook's program; returns the action, the packet after it, and the reason counted.
+    pub fn arrive(&mut self, packet: &[u8]) -> (Action, Vec<u8>, &'static str) {
         let before = self.counters();
         let (action, out) = self.run(packet);
         (action, out, self.counted_since(&before))
     }
 
-    /// Runs the XDP program; returns the action and the packet after it.
+    /// Runs the hook's program; returns the action and the packet after it.
     pub fn run(&mut self, packet: &[u8]) -> (Action, Vec<u8>) {
         run(&mut self.datapath, packet)
     }
 
-    /// Runs the XDP program so many times on a packet that it leaves as it is; returns the reason
+    /// Runs the hook's program so many times on a packet that it leaves as it is; returns the reason
     /// that was counted each time.
     pub fn repeat(&mut self, packet: &[u8], times: u32) -> &'static str {
         let before = self.counters();
         let options =
             TestRunOptions { data_in: Some(packet), repeat: times, ..TestRunOptions::new() };
-        self.datapath.xdp_program().unwrap().test_run(options).unwrap();
+        test_run(&mut self.datapath, options);
         let grown = |(label, packets): &(&'static str, u64)| {
             packets - before.get(label).unwrap_or(&0) == u64::from(times)
         };
@@ -97,7 +108,7 @@ impl Kernel {
             data_out: Some(&mut out),
             ..TestRunOptions::new()
         };
-        let result = self.datapath.egress_program().unwrap().test_run(options)?;
+        let result = self.datapath.tc_program(Direction::Egress).unwrap().test_run(options)?;
         out.truncate(result.data_size_out as usize);
         match result.return_value {
             // TCX_NEXT: on to the next program.
@@ -125,20 +136,37 @@ impl Kernel {
     }
 }
 
-/// Runs the XDP program; returns the action and the packet after it.
+/// Runs the hook's program; returns the action and the packet after it.
 pub fn run(datapath: &mut Datapath, packet: &[u8]) -> (Action, Vec<u8>) {
     let mut out = vec![0; 2048];
     let options =
         TestRunOptions { data_in: Some(packet), data_out: Some(&mut out), ..TestRunOptions::new() };
-    let result = datapath.xdp_program().unwrap().test_run(options).unwrap();
+    let result = test_run(datapath, options);
     out.truncate(result.data_size_out as usize);
-    let action = match result.return_value {
-        1 => Action::Drop,
-        2 => Action::Pass,
-        3 => Action::Transmit,
-        other => panic!("XDP action {other}"),
+    let action = match (mode(), result.return_value) {
+        (Mode::Native, 1) | (Mode::Tc, 2) => Action::Drop,
+        (Mode::Native, 2) | (Mode::Tc, u32::MAX) => Action::Pass,
+        (Mode::Native, 3) | (Mode::Tc, 7) => Action::Transmit,
+        other => panic!("action {other:?}"),
     };
     (action, out)
+}
+
+fn test_run(datapath: &mut Datapath, options: TestRunOptions<'_>) -> TestRunResult {
+    match mode() {
+        Mode::Native => datapath.xdp_program().unwrap().test_run(options).unwrap(),
+        Mode::Tc => datapath.tc_program(Direction::Ingress).unwrap().test_run(options).unwrap(),
+    }
+}
+
+/// Whether the kernel makes a test packet of a frame: for tc it wants a whole IP header (net/bpf/test_run.c).
+pub fn can_arrive(frame: &[u8]) -> bool {
+    let header = match frame[12..14] {
+        [0x08, 0x00] => 20,
+        [0x86, 0xdd] => 40,
+        _ => 1,
+    };
+    mode() == Mode::Native || frame.len() >= 14 + header
 }
 
 /// Keeps this thread on the CPU it runs on now.

@@ -8,23 +8,23 @@ use std::time::Duration;
 
 use aya::maps::{HashMap, Map, MapData};
 use herald_ebpf::common::{FlowKey, Remembered};
-use herald_ebpf::{Backend, DRAIN, Datapath, Picture, Policy, Protocol, ServicePort};
+use herald_ebpf::{Backend, DRAIN, Picture, Policy, Protocol, ServicePort};
 
 use crate::build::{Frame, TCP, UDP};
-use crate::kernel::{Action, IFINDEX, Kernel};
+use crate::kernel::{Action, IFINDEX, Kernel, open};
 use crate::network::fragments;
 use crate::random::Random;
 use crate::{CLIENT, CLIENT4, CLIENT6, VIP4, VIP6, ip, pins};
 
 const NODES: u8 = 3;
 const START: Duration = Duration::from_secs(1 << 30);
-const SYN: u8 = 0x02;
-const ACK: u8 = 0x10;
+pub const SYN: u8 = 0x02;
+pub const ACK: u8 = 0x10;
 const FIN_ACK: u8 = 0x11;
-const RST: u8 = 0x04;
+pub const RST: u8 = 0x04;
 
 /// The pods of the Service, by node and number, and whether each is ready.
-type PodSet = BTreeMap<(u8, u8), bool>;
+pub type PodSet = BTreeMap<(u8, u8), bool>;
 
 /// Whether a pod that is not ready still serves: these are told to end, the others fail their probes.
 fn serves((_, number): (u8, u8)) -> bool {
@@ -38,15 +38,15 @@ fn mac(node: u8) -> [u8; 6] {
 fn address(vip: IpAddr, (node, number): (u8, u8)) -> SocketAddr {
     let pod = match vip.is_ipv4() {
         true => IpAddr::from([10, 244, node, number]),
-        false => ip(&format!("fd00:244:{node}::{number}")),
+        false => ip(&format!("fd00:244:{node:x}::{number:x}")),
     };
     (pod, 8080).into()
 }
 
 /// What a node's data plane should do.
-fn picture(me: u8, pods: &PodSet, finds_flows: bool) -> Picture {
+fn picture((me, nodes): (u8, u8), pods: &PodSet, finds_flows: bool) -> Picture {
     let mut wanted = Picture::default();
-    let others = || (1..=NODES).filter(|node| *node != me);
+    let others = || (1..=nodes).filter(|node| *node != me);
     wanted.links.insert(IFINDEX, mac(me));
     wanted.peers = others().map(|it| (mac(it), (Some([192, 168, 1, it].into()), None))).collect();
     wanted.finders = others().filter(|_| finds_flows).map(mac).collect();
@@ -72,9 +72,9 @@ fn picture(me: u8, pods: &PodSet, finds_flows: bool) -> Picture {
 
 /// A flow of the client, by its port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Flow {
-    is_v4: bool,
-    protocol: u8,
+pub struct Flow {
+    pub is_v4: bool,
+    pub protocol: u8,
     port: u16,
 }
 
@@ -95,7 +95,7 @@ impl Flow {
     }
 
     /// A packet to a holder, with these flags if it is TCP's.
-    fn packet(self, to: u8, flags: u8) -> Vec<u8> {
+    pub fn packet(self, to: u8, flags: u8) -> Vec<u8> {
         with_flags(&self.frame(to), flags)
     }
 }
@@ -111,14 +111,14 @@ fn with_flags(frame: &Frame, flags: u8) -> Vec<u8> {
 }
 
 /// The flows of these ports: of both families and both protocols.
-fn flows(ports: std::ops::Range<u16>) -> impl Iterator<Item = Flow> {
+pub fn flows(ports: std::ops::Range<u16>) -> impl Iterator<Item = Flow> {
     let kinds = [(true, TCP), (false, TCP), (true, UDP), (false, UDP)];
     let of = move |port| kinds.map(|(is_v4, protocol)| Flow { is_v4, protocol, port });
     ports.flat_map(of)
 }
 
-struct Cluster {
-    nodes: BTreeMap<u8, Kernel>,
+pub struct Cluster {
+    pub nodes: BTreeMap<u8, Kernel>,
     now: Duration,
     finds_flows: bool,
     /// What each node did with the last packet.
@@ -129,35 +129,35 @@ struct Cluster {
 
 impl Cluster {
     /// One whose nodes look for flows on each other.
-    fn finding(pods: &PodSet) -> Self {
-        Self::with(pods, true)
+    pub fn finding(pods: &PodSet) -> Self {
+        Self::with(NODES, pods, true)
     }
 
-    fn with(pods: &PodSet, finds_flows: bool) -> Self {
-        let kernel = |node| Kernel::with(&picture(node, pods, finds_flows));
-        let nodes = (1..=NODES).map(|node| (node, kernel(node))).collect();
+    pub fn with(count: u8, pods: &PodSet, finds_flows: bool) -> Self {
+        let kernel = |node| Kernel::with(&picture((node, count), pods, finds_flows));
+        let nodes = (1..=count).map(|node| (node, kernel(node))).collect();
         Self { nodes, now: START, finds_flows, way: Vec::new(), dead: None }
     }
 
     fn apply(&mut self, node: u8, pods: &PodSet) {
+        let picture = picture((node, self.nodes.len() as u8), pods, self.finds_flows);
         let kernel = self.nodes.get_mut(&node).unwrap();
-        let picture = picture(node, pods, self.finds_flows);
         kernel.datapath.apply_at(&picture, self.now).unwrap();
     }
 
-    fn apply_to_all(&mut self, pods: &PodSet) {
-        (1..=NODES).for_each(|node| self.apply(node, pods));
+    pub fn apply_to_all(&mut self, pods: &PodSet) {
+        (1..=self.nodes.len() as u8).for_each(|node| self.apply(node, pods));
     }
 
     /// The pod that gets a packet in the end, and how many nodes had it.
     fn carry(&mut self, mut packet: Vec<u8>) -> (Option<(u8, u8)>, u8) {
         self.way.clear();
-        for hops in 1..64 {
+        for hops in 1..128 {
             let at = packet[5] - 10;
             if self.dead == Some(at) {
                 return (None, hops);
             }
-            let (action, out, reason) = self.nodes.get_mut(&at).unwrap().xdp(&packet);
+            let (action, out, reason) = self.nodes.get_mut(&at).unwrap().arrive(&packet);
             self.way.push((at, reason));
             match action {
                 Action::Transmit => packet = out,
@@ -175,7 +175,7 @@ impl Cluster {
         panic!("it goes round for ever: {packet:02x?}");
     }
 
-    fn ask(&mut self, holder: u8, flow: Flow, flags: u8) -> Option<(u8, u8)> {
+    pub fn ask(&mut self, holder: u8, flow: Flow, flags: u8) -> Option<(u8, u8)> {
         self.carry(flow.packet(holder, flags)).0
     }
 
@@ -203,7 +203,7 @@ impl Cluster {
     }
 
     /// Opens flows through a holder; the pod of each.
-    fn open(&mut self, holder: u8, ports: std::ops::Range<u16>) -> BTreeMap<Flow, (u8, u8)> {
+    pub fn open(&mut self, holder: u8, ports: std::ops::Range<u16>) -> BTreeMap<Flow, (u8, u8)> {
         let mut opened = BTreeMap::new();
         for flow in flows(ports) {
             let pod = self.ask(holder, flow, SYN).unwrap();
@@ -214,7 +214,7 @@ impl Cluster {
     }
 }
 
-fn ready(pods: &[(u8, u8)]) -> PodSet {
+pub fn ready(pods: &[(u8, u8)]) -> PodSet {
     pods.iter().map(|pod| (*pod, true)).collect()
 }
 
@@ -249,8 +249,7 @@ fn flows_stay_through_any_number_of_changes() {
             }
             2 => {
                 let kernel = cluster.nodes.get_mut(&node).unwrap();
-                let opened = Datapath::open_with(kernel.directory.path(), DRAIN);
-                kernel.datapath = opened.unwrap().0;
+                kernel.datapath = open(kernel.directory.path()).0;
             }
             _ => drop(pods.insert((node, number), true)),
         }
@@ -330,7 +329,7 @@ fn the_second_packet_of_a_flow_goes_straight() {
 #[test]
 fn a_pod_that_is_not_ready_keeps_its_connections_and_gets_nothing_new() {
     for finds_flows in [false, true] {
-        let mut cluster = Cluster::with(&ready(&[(2, 1)]), finds_flows);
+        let mut cluster = Cluster::with(NODES, &ready(&[(2, 1)]), finds_flows);
         let both = ready(&[(2, 1), (3, 1)]);
         cluster.apply_to_all(&both);
         let opened = cluster.open(1, 10_000..10_060);
@@ -455,7 +454,7 @@ fn a_node_that_comes_back_takes_no_flows_from_others() {
 /// What is remembered of flows means something else then.
 #[test]
 fn nodes_that_begin_to_look_for_flows_find_those_that_were_there() {
-    let mut cluster = Cluster::with(&ready(&[(1, 1), (2, 1)]), false);
+    let mut cluster = Cluster::with(NODES, &ready(&[(1, 1), (2, 1)]), false);
     let first = cluster.open(3, 10_000..10_060);
     let all = ready(&[(1, 1), (2, 1), (3, 1)]);
     cluster.apply_to_all(&all);

@@ -28,6 +28,7 @@ mod restore_model;
 mod room;
 mod samples;
 mod sctp;
+mod survivors;
 mod unpinned;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,10 +36,11 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use herald_ebpf::{Backend, Datapath, Picture, Protocol, ServicePort};
+use aya::programs::ProgramInfo;
+use herald_ebpf::{Backend, Datapath, Direction, Mode, Picture, Protocol, ServicePort};
 
 use crate::build::{Frame, SCTP, TCP, UDP, arp, icmpv6};
-use crate::kernel::{Action, IFINDEX, Kernel};
+use crate::kernel::{Action, IFINDEX, Kernel, can_arrive, mode, open};
 
 const OURS: [u8; 6] = [2, 0, 0, 0, 1, 11];
 const PEER: [u8; 6] = [2, 0, 0, 0, 1, 12];
@@ -127,7 +129,7 @@ fn sends_a_request_to_the_pods_node_by_mac_alone() {
     let mut kernel = Kernel::with(&picture(Pods::Elsewhere));
     for request in requests() {
         let expected = Frame { destination: PEER, source: OURS, hops: 63, ..request.clone() };
-        let (action, packet, reason) = kernel.xdp(&request.bytes());
+        let (action, packet, reason) = kernel.arrive(&request.bytes());
         assert_eq!((action, reason), (Action::Transmit, "forwarded"), "{request:?}");
         assert_eq!(packet, expected.bytes(), "{request:?}");
     }
@@ -138,7 +140,7 @@ fn gives_a_request_to_a_pod_here_with_right_checksums() {
     let mut kernel = Kernel::with(&picture(Pods::Here));
     for request in requests() {
         let expected = Frame { to: pod(request.to.ip(), true), ..request.clone() };
-        let (action, packet, reason) = kernel.xdp(&request.bytes());
+        let (action, packet, reason) = kernel.arrive(&request.bytes());
         assert_eq!((action, reason), (Action::Pass, "delivered"), "{request:?}");
         assert_eq!(packet, expected.bytes(), "{request:?}");
     }
@@ -158,7 +160,7 @@ fn gives_the_reply_its_vip_and_port() {
             hops: 64,
         };
         kernel.leaves_alone(&reply.bytes(), "no request yet");
-        let _ = kernel.xdp(&request.bytes());
+        let _ = kernel.arrive(&request.bytes());
         let expected = Frame { from: request.to, ..reply.clone() }.bytes();
         assert_eq!(kernel.egress(&reply.bytes()), (expected, Some("restored")), "{reply:?}");
     }
@@ -174,7 +176,7 @@ fn a_frame_from_a_peer_is_final() {
         let mut kernel = Kernel::with(&picture(pods));
         for request in requests() {
             let frame = Frame { source: PEER, ..request };
-            let (got, _, why) = kernel.xdp(&frame.bytes());
+            let (got, _, why) = kernel.arrive(&frame.bytes());
             assert_eq!((got, why), (action, reason), "{frame:?}");
         }
     }
@@ -189,7 +191,7 @@ fn a_flow_of_a_peers_other_choice_gets_a_pod_here() {
             let from = SocketAddr::new(of_client.from.ip(), port);
             let request = Frame { source: PEER, from, ..of_client.clone() };
             let expected = Frame { to: pod(request.to.ip(), true), ..request.clone() };
-            let (action, packet, reason) = kernel.xdp(&request.bytes());
+            let (action, packet, reason) = kernel.arrive(&request.bytes());
             assert_eq!((action, packet), (Action::Pass, expected.bytes()), "{request:?}");
             elsewhere += usize::from(reason == "delivered_elsewhere");
         }
@@ -203,7 +205,7 @@ fn a_peer_may_be_the_client_itself() {
     let mut kernel = Kernel::with(&picture(Pods::Elsewhere));
     let from = ([192, 168, 1, 12], 40_001).into();
     let request = Frame { source: PEER, from, ..requests()[0].clone() };
-    let (action, _, reason) = kernel.xdp(&request.bytes());
+    let (action, _, reason) = kernel.arrive(&request.bytes());
     assert_eq!((action, reason), (Action::Transmit, "forwarded"));
 }
 
@@ -229,8 +231,8 @@ fn passes_untouched_what_it_does_not_carry() {
         ("cut in the ports", request.bytes()[..36].to_vec(), Pods::Here, "pass_truncated"),
         ("no backend", request.bytes(), Pods::Nowhere, "pass_no_backend"),
     ];
-    for (name, packet, pods, reason) in cases {
-        let (action, out, why) = Kernel::with(&picture(pods)).xdp(&packet);
+    for (name, packet, pods, reason) in cases.into_iter().filter(|case| can_arrive(&case.1)) {
+        let (action, out, why) = Kernel::with(&picture(pods)).arrive(&packet);
         assert_eq!((action, out, why), (Action::Pass, packet, reason), "{name}");
     }
 }
@@ -240,7 +242,7 @@ fn keeps_an_absent_udp_checksum_absent() {
     let mut kernel = Kernel::with(&picture(Pods::Here));
     let mut packet = requests()[2].bytes();
     packet[40..42].fill(0);
-    let (action, out, _) = kernel.xdp(&packet);
+    let (action, out, _) = kernel.arrive(&packet);
     assert_eq!((action, &out[40..42]), (Action::Pass, &[0, 0][..]));
 }
 
@@ -259,7 +261,7 @@ fn answers_arp_for_a_held_vip() {
     for (name, request, mut expected) in rows {
         // Replies keep the sender's addresses but their Ethernet source is ours.
         expected[6..12].copy_from_slice(&OURS);
-        let (action, out, reason) = kernel.xdp(&request);
+        let (action, out, reason) = kernel.arrive(&request);
         assert_eq!((action, reason), (Action::Transmit, "arp_answered"), "{name}");
         assert_eq!(out, expected, "{name}");
     }
@@ -283,7 +285,7 @@ fn leaves_other_arp_to_the_stack() {
         ("from a group's MAC", arp(BROADCAST, 1, ([3; 6], CLIENT4), ([0; 6], VIP4))),
     ];
     for (name, packet) in rows {
-        let (action, out, reason) = kernel.xdp(&packet);
+        let (action, out, reason) = kernel.arrive(&packet);
         assert_eq!((action, out, reason), (Action::Pass, packet, "arp_passed"), "{name}");
     }
 }
@@ -293,10 +295,10 @@ fn is_silent_past_the_deadline_but_still_forwards() {
     let mut kernel = Kernel::with(&picture(Pods::Elsewhere));
     kernel.fence.set(Duration::from_nanos(1)).unwrap();
     let question = arp(BROADCAST, 1, (CLIENT, CLIENT4), ([0; 6], VIP4));
-    assert_eq!(kernel.xdp(&question).2, "arp_expired");
-    let (action, _, reason) = kernel.xdp(&solicitation(Some(CLIENT), CLIENT6, None));
+    assert_eq!(kernel.arrive(&question).2, "arp_expired");
+    let (action, _, reason) = kernel.arrive(&solicitation(Some(CLIENT), CLIENT6, None));
     assert_eq!((action, reason), (Action::Drop, "ns_expired"));
-    assert_eq!(kernel.xdp(&requests()[0].bytes()).2, "forwarded");
+    assert_eq!(kernel.arrive(&requests()[0].bytes()).2, "forwarded");
 }
 
 #[test]
@@ -306,8 +308,8 @@ fn a_vip_that_is_given_up_is_silent_at_once() {
     given_up.vips.retain(|(vip, _)| *vip != IpAddr::from(VIP4));
     kernel.datapath.apply(&given_up).unwrap();
     let question = arp(BROADCAST, 1, (CLIENT, CLIENT4), ([0; 6], VIP4));
-    assert_eq!(kernel.xdp(&question).2, "arp_passed");
-    assert_eq!(kernel.xdp(&solicitation(Some(CLIENT), CLIENT6, None)).2, "ns_answered");
+    assert_eq!(kernel.arrive(&question).2, "arp_passed");
+    assert_eq!(kernel.arrive(&solicitation(Some(CLIENT), CLIENT6, None)).2, "ns_answered");
 }
 
 /// A solicitation for the VIP: multicast, or unicast if `to` is given.
@@ -361,7 +363,7 @@ fn answers_neighbour_solicitations_for_a_held_vip() {
         ("address test with a nonce (RFC 7527)", nonce, everybody),
     ];
     for (name, packet, expected) in rows {
-        let (action, out, reason) = kernel.xdp(&packet);
+        let (action, out, reason) = kernel.arrive(&packet);
         assert_eq!((action, reason), (Action::Transmit, "ns_answered"), "{name}");
         assert_eq!(out, expected, "{name}");
     }
@@ -391,7 +393,7 @@ fn leaves_invalid_solicitations_to_the_stack() {
         ("a length of 25", with(19, 25)),
     ];
     for (name, packet) in rows {
-        let (action, out, reason) = kernel.xdp(&packet);
+        let (action, out, reason) = kernel.arrive(&packet);
         assert_eq!((action, out, reason), (Action::Pass, packet, "ns_passed"), "{name}");
     }
 }
@@ -399,16 +401,23 @@ fn leaves_invalid_solicitations_to_the_stack() {
 #[test]
 fn a_new_process_adopts_what_is_pinned() {
     let mut first = Kernel::with(&picture(Pods::Elsewhere));
-    let (mut second, _fence) = herald_ebpf::Datapath::open(first.directory.path()).unwrap();
+    let (mut second, _fence) = open(first.directory.path());
     second.apply(&picture(Pods::Here)).unwrap();
-    let (_, _, reason) = first.xdp(&requests()[0].bytes());
+    let (_, _, reason) = first.arrive(&requests()[0].bytes());
     assert_eq!(reason, "delivered");
 }
 
-/// The kernel's numbers for both programs.
-fn ids(datapath: &mut Datapath) -> [u32; 2] {
-    let xdp = datapath.xdp_program().unwrap().info().unwrap().id();
-    [xdp, datapath.egress_program().unwrap().info().unwrap().id()]
+/// The programs that are loaded.
+fn programs(datapath: &mut Datapath) -> Vec<ProgramInfo> {
+    let at_tc = |direction| datapath.tc_program(direction).unwrap().info().unwrap();
+    let mut all = Vec::from([Direction::Ingress, Direction::Egress].map(at_tc));
+    all.extend((mode() == Mode::Native).then(|| datapath.xdp_program().unwrap().info().unwrap()));
+    all
+}
+
+/// The kernel's numbers for them.
+fn ids(datapath: &mut Datapath) -> Vec<u32> {
+    programs(datapath).iter().map(ProgramInfo::id).collect()
 }
 
 /// The directory of the pins.
@@ -420,12 +429,12 @@ fn pins(kernel: &Kernel) -> PathBuf {
 #[test]
 fn the_next_process_takes_the_programs_over_and_verifies_nothing_again() {
     let mut first = Kernel::with(&picture(Pods::Elsewhere));
-    let (mut second, _fence) = Datapath::open(first.directory.path()).unwrap();
+    let (mut second, _fence) = open(first.directory.path());
     assert_eq!(ids(&mut second), ids(&mut first.datapath));
     // A map that the programs do not work on is in nobody's way.
     let directory = pins(&first);
     std::fs::hard_link(directory.join("VIPS"), directory.join("OTHER")).unwrap();
-    let (mut third, _fence) = Datapath::open(first.directory.path()).unwrap();
+    let (mut third, _fence) = open(first.directory.path());
     assert_eq!(ids(&mut third), ids(&mut first.datapath));
 }
 
@@ -439,17 +448,20 @@ fn programs_of_another_version_are_neither_taken_over_nor_left_behind() {
         names.filter(|name| name.starts_with("program-")).collect::<BTreeSet<_>>()
     };
     let ours = programs();
-    assert_eq!(ours.len(), 2, "{ours:?}");
+    assert_eq!(ours.len(), ids(&mut first.datapath).len(), "{ours:?}");
     for name in &ours {
         let (program, _version) = name.rsplit_once('-').unwrap();
         let theirs = format!("{program}-0123456789abcdef");
         std::fs::rename(directory.join(name), directory.join(theirs)).unwrap();
     }
-    let (mut second, _fence) = Datapath::open(first.directory.path()).unwrap();
+    let (mut second, _fence) = open(first.directory.path());
     let (theirs, new) = (ids(&mut first.datapath), ids(&mut second));
     assert!(new.iter().all(|id| !theirs.contains(id)), "{new:?} beside {theirs:?}");
     let left = programs();
-    assert!(left.len() == 2 && !left.iter().any(|it| it.ends_with("0123456789abcdef")), "{left:?}");
+    assert!(
+        left.len() == ours.len() && !left.iter().any(|it| it.ends_with("0123456789abcdef")),
+        "{left:?}"
+    );
 }
 
 /// The kernel gives up after a million steps, and versions of it differ in how they count. A speaker that
@@ -457,10 +469,9 @@ fn programs_of_another_version_are_neither_taken_over_nor_left_behind() {
 #[test]
 fn the_verifier_needs_an_eighth_of_its_steps_at_most() {
     let mut kernel = Kernel::with(&picture(Pods::Here));
-    let xdp = kernel.datapath.xdp_program().unwrap().info().unwrap();
-    let egress = kernel.datapath.egress_program().unwrap().info().unwrap();
-    let steps = [xdp.verified_instruction_count(), egress.verified_instruction_count()];
-    eprintln!("steps: XDP, egress: {steps:?}");
+    let programs = programs(&mut kernel.datapath);
+    let steps: Vec<_> = programs.iter().map(ProgramInfo::verified_instruction_count).collect();
+    eprintln!("steps: ingress, egress, XDP: {steps:?}");
     assert!(steps.iter().all(|steps| *steps < Some(125_000)), "{steps:?}");
 }
 
@@ -469,9 +480,9 @@ fn programs_that_work_on_other_maps_than_the_pinned_ones_are_not_taken_over() {
     let nothing_held = Picture { vips: BTreeSet::new(), ..picture(Pods::Elsewhere) };
     let mut kernel = Kernel::with(&nothing_held);
     std::fs::remove_file(pins(&kernel).join("VIPS")).unwrap();
-    (kernel.datapath, kernel.fence) = Datapath::open(kernel.directory.path()).unwrap();
+    (kernel.datapath, kernel.fence) = open(kernel.directory.path());
     kernel.datapath.apply(&picture(Pods::Here)).unwrap();
     kernel.fence.set(Duration::MAX).unwrap();
-    let (action, ..) = kernel.xdp(&arp(BROADCAST, 1, (CLIENT, CLIENT4), ([0; 6], VIP4)));
+    let (action, ..) = kernel.arrive(&arp(BROADCAST, 1, (CLIENT, CLIENT4), ([0; 6], VIP4)));
     assert_eq!(action, Action::Transmit, "it answers for a VIP of the new map");
 }

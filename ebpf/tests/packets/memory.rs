@@ -23,10 +23,13 @@ fn entries<K: Pod, V: Pod>(directory: &Path, name: &str) -> usize {
 
 /// Forgets all flows over IPv4, as the kernel does with the oldest when there is no room.
 pub fn forget_flows(kernel: &Kernel) {
-    let data = MapData::from_pin(pins(kernel).join("REVERSE4")).unwrap();
-    let mut map: HashMap<_, ReverseKey4, ReverseValue4> = Map::LruHashMap(data).try_into().unwrap();
-    let all: Vec<_> = map.keys().map(Result::unwrap).collect();
-    all.iter().for_each(|key| map.remove(key).unwrap());
+    for name in ["REVERSE4", "BRIEF4"] {
+        let data = MapData::from_pin(pins(kernel).join(name)).unwrap();
+        let mut map: HashMap<_, ReverseKey4, ReverseValue4> =
+            Map::LruHashMap(data).try_into().unwrap();
+        let all: Vec<_> = map.keys().map(Result::unwrap).collect();
+        all.iter().for_each(|key| map.remove(key).unwrap());
+    }
 }
 
 /// What is remembered of single flows, by the map's name.
@@ -37,6 +40,8 @@ fn remembered(kernel: &Kernel) -> Vec<(&'static str, usize)> {
         ("OPENING", entries::<FlowKey, Remembered>(&directory, "OPENING")),
         ("FRAGMENTS", entries::<FragmentKey, Remembered>(&directory, "FRAGMENTS")),
         ("REPLY_FRAGMENTS", entries::<FragmentKey, Address>(&directory, "REPLY_FRAGMENTS")),
+        ("BRIEF", entries::<ReverseKey, ReverseValue>(&directory, "BRIEF")),
+        ("BRIEF4", entries::<ReverseKey4, ReverseValue4>(&directory, "BRIEF4")),
         ("REVERSE", entries::<ReverseKey, ReverseValue>(&directory, "REVERSE")),
         ("REVERSE4", entries::<ReverseKey4, ReverseValue4>(&directory, "REVERSE4")),
     ];
@@ -77,5 +82,5 @@ fn a_pods_node_remembers_every_flow_of_its_pods() {
         let (action, _) = kernel.run(&packet);
         assert_eq!(action, Action::Pass, "{packet:02x?}");
     }
-    assert_eq!(remembered(&kernel), [("REVERSE", 100), ("REVERSE4", 100)]);
+    assert_eq!(remembered(&kernel), [("BRIEF", 100), ("BRIEF4", 100)]);
 }

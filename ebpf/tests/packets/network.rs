@@ -46,7 +46,7 @@ fn sends_an_error_to_the_node_of_the_pod_it_quotes() {
     for request in requests() {
         let (vip, seen) = (request.to.ip(), reply(&request, request.to));
         for packet in [too_big(vip, &seen), unreachable(vip, &seen)] {
-            let (action, out, reason) = kernel.xdp(&packet);
+            let (action, out, reason) = kernel.arrive(&packet);
             assert_eq!((action, reason), (Action::Transmit, "icmp_error_forwarded"), "{seen:?}");
             assert_eq!((&out[..6], &out[6..12]), (&PEER[..], &OURS[..]));
             // Behind the IP header nothing changes.
@@ -63,7 +63,7 @@ fn gives_an_error_to_the_pod_here_in_the_pods_own_terms() {
         let vip = request.to.ip();
         let pod = pod(vip, true);
         let seen = reply(&request, request.to);
-        let (action, out, reason) = kernel.xdp(&too_big(vip, &seen));
+        let (action, out, reason) = kernel.arrive(&too_big(vip, &seen));
         assert_eq!((action, reason), (Action::Pass, "icmp_error_delivered"), "{request:?}");
         // As if the pod had spoken under its own name, to the last checksum.
         let mut own = reply(&request, pod).bytes();
@@ -95,7 +95,7 @@ fn a_checksum_that_is_not_quoted_is_not_changed() {
             let body = [&[kind, 1, 0, 0, 0, 0, 0, 0], quote].concat();
             [icmp((OURS, CLIENT), router(to), to, 64, body), vec![0xee; 18]].concat()
         };
-        let (action, out, reason) = kernel.xdp(&short(&reply(request, request.to), vip));
+        let (action, out, reason) = kernel.arrive(&short(&reply(request, request.to), vip));
         assert_eq!((action, reason), (Action::Pass, "icmp_error_delivered"), "{request:?}");
         assert_eq!(out, short(&reply(request, pod), pod.ip()), "{request:?}");
     }
@@ -113,7 +113,7 @@ fn a_checksum_that_was_not_computed_is_not_either_in_a_quote() {
         icmp((OURS, CLIENT), router(to), to, 64, body)
     };
     let pod = pod(request.to.ip(), true);
-    let (_, out, reason) = kernel.xdp(&without(&reply(request, request.to), request.to.ip()));
+    let (_, out, reason) = kernel.arrive(&without(&reply(request, request.to), request.to.ip()));
     assert_eq!((out, reason), (without(&reply(request, pod), pod.ip()), "icmp_error_delivered"));
 }
 
@@ -138,18 +138,18 @@ fn a_computed_checksum_of_zero_is_sent_as_all_ones() {
 
         let asks = asked(&to_pod);
         let expected = to_pod(&asks).bytes();
-        assert_eq!(kernel.xdp(&asks.bytes()), (Action::Pass, expected.clone(), "delivered"));
+        assert_eq!(kernel.arrive(&asks.bytes()), (Action::Pass, expected.clone(), "delivered"));
         let tag = &[(0x8100, 10)];
-        let out = kernel.xdp(&tagged(&asks.bytes(), tag)).1;
+        let out = kernel.arrive(&tagged(&asks.bytes(), tag)).1;
         assert_eq!(out, tagged(&expected, tag), "the long way through the program");
 
         let asks = asked(&|it| reply(it, pod));
-        let out = kernel.xdp(&too_big(vip, &reply(&asks, asks.to))).1;
+        let out = kernel.arrive(&too_big(vip, &reply(&asks, asks.to))).1;
         let quote = 14 + if vip.is_ipv4() { 20 + 8 + 20 } else { 40 + 8 + 40 };
         assert_eq!(out[quote + 6..quote + 8], [0xff, 0xff], "in a quote: {asks:?}");
 
         let asks = asked(&|it| reply(it, it.to));
-        let _ = kernel.xdp(&asks.bytes());
+        let _ = kernel.arrive(&asks.bytes());
         let expected = reply(&asks, asks.to).bytes();
         assert_eq!(kernel.egress(&reply(&asks, pod).bytes()).0, expected, "in a reply: {asks:?}");
     }
@@ -161,7 +161,7 @@ fn an_error_from_a_peer_is_final() {
     for request in requests() {
         let mut packet = too_big(request.to.ip(), &reply(&request, request.to));
         packet[6..12].copy_from_slice(&PEER);
-        let (action, out, reason) = kernel.xdp(&packet);
+        let (action, out, reason) = kernel.arrive(&packet);
         assert_eq!((action, out, reason), (Action::Pass, packet, "pass_no_local_backend"));
     }
 }
@@ -181,7 +181,7 @@ fn leaves_other_icmp_to_the_stack() {
             ("with a quote that is too short", cut),
         ];
         for (name, packet) in rows {
-            let (action, out, reason) = kernel.xdp(&packet);
+            let (action, out, reason) = kernel.arrive(&packet);
             assert_eq!((action, out, reason), (Action::Pass, packet, "pass_not_for_vip"), "{name}");
         }
     }
@@ -199,7 +199,7 @@ fn the_holder_answers_echo_requests() {
     let rows =
         [(8, 0, IpAddr::from(CLIENT4), IpAddr::from(VIP4)), (128, 129, ip(CLIENT6), ip(VIP6))];
     for (request, reply, client, vip) in rows {
-        let (action, out, reason) = kernel.xdp(&echo(request, (OURS, CLIENT), client, vip, 17));
+        let (action, out, reason) = kernel.arrive(&echo(request, (OURS, CLIENT), client, vip, 17));
         assert_eq!((action, reason), (Action::Transmit, "echo_answered"));
         assert_eq!(out, echo(reply, (CLIENT, OURS), vip, client, 64));
     }
@@ -215,7 +215,7 @@ fn nobody_else_answers_echo_requests() {
     too_late.fence.set(Duration::from_nanos(1)).unwrap();
     for kernel in [&mut not_holder, &mut too_late] {
         for packet in [&question, &question6] {
-            let (action, out, reason) = kernel.xdp(packet);
+            let (action, out, reason) = kernel.arrive(packet);
             assert_eq!((action, &out, reason), (Action::Pass, packet, "pass_not_for_vip"));
         }
     }
@@ -224,7 +224,7 @@ fn nobody_else_answers_echo_requests() {
     let broadcast = echo(8, (OURS, CLIENT), ip("255.255.255.255"), VIP4.into(), 17);
     let tagged = tagged(&question, &[(0x8100, 10)]);
     for packet in [from_group, broadcast, tagged] {
-        assert_eq!(kernel.xdp(&packet).0, Action::Pass);
+        assert_eq!(kernel.arrive(&packet).0, Action::Pass);
     }
 }
 
@@ -263,7 +263,7 @@ fn fragments_follow_their_first_to_the_pods_node() {
     for request in &requests() {
         let expected = Frame { destination: PEER, source: OURS, hops: 63, ..request.clone() };
         for (piece, expected) in fragments(request).into_iter().zip(fragments(&expected)) {
-            let (action, out, reason) = kernel.xdp(&piece);
+            let (action, out, reason) = kernel.arrive(&piece);
             assert_eq!((action, out, reason), (Action::Transmit, expected, "forwarded"));
         }
     }
@@ -281,7 +281,7 @@ fn where_another_fragment_comes_first_the_stack_gets_all() {
             pieces.push(pieces[0].clone());
             for piece in pieces {
                 assert_eq!(
-                    kernel.xdp(&piece),
+                    kernel.arrive(&piece),
                     (Action::Pass, piece, "pass_fragment"),
                     "{request:?}"
                 );
@@ -299,7 +299,7 @@ fn carries_ipv4_options_to_the_pods_node_and_to_the_pod() {
             (Pods::Elsewhere, Action::Transmit, "forwarded", forwarded),
             (Pods::Here, Action::Pass, "delivered", delivered),
         ] {
-            let (got, out, why) = Kernel::with(&picture(pods)).xdp(&with_options(request));
+            let (got, out, why) = Kernel::with(&picture(pods)).arrive(&with_options(request));
             assert_eq!((got, why), (action, reason), "{request:?}");
             assert_eq!(out, with_options(&expected), "{request:?}, its header's checksum too");
         }
@@ -313,16 +313,16 @@ fn a_later_fragment_from_a_peer_is_final() {
         let to_pod = Frame { to: pod(request.to.ip(), true), ..from_peer.clone() };
         let mut kernel = Kernel::with(&picture(Pods::Here));
         for (piece, expected) in fragments(&from_peer).into_iter().zip(fragments(&to_pod)) {
-            let (action, out, reason) = kernel.xdp(&piece);
+            let (action, out, reason) = kernel.arrive(&piece);
             assert_eq!((action, reason), (Action::Pass, "delivered_from_peer"));
             assert_eq!(out, expected, "{request:?}");
         }
         // The first came from the client and was sent on; one that a peer sends comes back.
         let mut kernel = Kernel::with(&picture(Pods::Elsewhere));
-        assert_eq!(kernel.xdp(&fragments(request)[0]).2, "forwarded");
+        assert_eq!(kernel.arrive(&fragments(request)[0]).2, "forwarded");
         for later in &fragments(&from_peer)[1..] {
             let untouched = (Action::Pass, later.clone(), "pass_no_local_backend");
-            assert_eq!(kernel.xdp(later), untouched, "{request:?}");
+            assert_eq!(kernel.arrive(later), untouched, "{request:?}");
         }
     }
 }
@@ -340,7 +340,7 @@ fn serves_a_pod_that_has_its_nodes_address() {
     for request in requests() {
         let pod = own(request.to.is_ipv4());
         let to_pod = Frame { to: pod, ..request.clone() };
-        let (action, out, reason) = kernel.xdp(&request.bytes());
+        let (action, out, reason) = kernel.arrive(&request.bytes());
         assert_eq!((action, reason), (Action::Pass, "delivered"), "{request:?}");
         assert_eq!(out, to_pod.bytes(), "{request:?}");
         let reply = reply(&request, pod);
@@ -377,7 +377,7 @@ fn an_ipv6_fragment_follows_its_first_also_behind_options() {
     for (piece, expected) in
         pieces_with_options(request).into_iter().zip(pieces_with_options(&expected))
     {
-        let (action, out, reason) = kernel.xdp(&piece);
+        let (action, out, reason) = kernel.arrive(&piece);
         assert_eq!((action, out, reason), (Action::Transmit, expected, "forwarded"));
     }
 }
@@ -388,7 +388,7 @@ fn fragments_follow_their_first_to_the_pod() {
     for request in &requests()[..4] {
         let expected = Frame { to: pod(request.to.ip(), true), ..request.clone() };
         for (piece, expected) in fragments(request).into_iter().zip(fragments(&expected)) {
-            let (action, out, reason) = kernel.xdp(&piece);
+            let (action, out, reason) = kernel.arrive(&piece);
             assert_eq!((action, reason), (Action::Pass, "delivered"));
             assert_eq!(out, expected, "{request:?}");
         }
@@ -432,7 +432,7 @@ fn looks_through_extension_headers() {
             "delivered" => to_pod.ipv6(next, &[&headers[..], &delivered].concat()),
             _ => packet.clone(),
         };
-        assert_eq!(kernel.xdp(&packet), (Action::Pass, expected, reason), "{name}");
+        assert_eq!(kernel.arrive(&packet), (Action::Pass, expected, reason), "{name}");
     }
 }
 
@@ -446,19 +446,19 @@ fn carries_tagged_frames() {
             let packet = tagged(&request.bytes(), tags);
             let forwarded = Frame { destination: PEER, source: OURS, hops: 63, ..request.clone() };
             let expected = tagged(&forwarded.bytes(), tags);
-            assert_eq!(there.xdp(&packet), (Action::Transmit, expected, "forwarded"));
+            assert_eq!(there.arrive(&packet), (Action::Transmit, expected, "forwarded"));
             let delivered = Frame { to: pod(request.to.ip(), true), ..request };
             let expected = tagged(&delivered.bytes(), tags);
-            assert_eq!(here.xdp(&packet), (Action::Pass, expected, "delivered"));
+            assert_eq!(here.arrive(&packet), (Action::Pass, expected, "delivered"));
         }
         let question = crate::arp(crate::BROADCAST, 1, (CLIENT, CLIENT4), ([0; 6], VIP4));
-        assert_eq!(here.xdp(&tagged(&question, tags)).2, "arp_passed");
+        assert_eq!(here.arrive(&tagged(&question, tags)).2, "arp_passed");
         let question = crate::solicitation(Some(CLIENT), CLIENT6, None);
-        assert_eq!(here.xdp(&tagged(&question, tags)).2, "ns_passed");
+        assert_eq!(here.arrive(&tagged(&question, tags)).2, "ns_passed");
     }
     let three = tagged(&requests()[0].bytes(), &[(0x8100, 1); 3]);
     let mut here = Kernel::with(&picture(Pods::Here));
-    assert_eq!(here.xdp(&three), (Action::Pass, three, "pass_other_protocol"));
+    assert_eq!(here.arrive(&three), (Action::Pass, three, "pass_other_protocol"));
 }
 
 #[test]
@@ -468,8 +468,8 @@ fn the_last_hop_is_not_taken_for_another() {
     for request in requests() {
         for hops in [0, 1] {
             let packet = Frame { hops, ..request.clone() }.bytes();
-            assert_eq!(there.xdp(&packet), (Action::Pass, packet.clone(), "pass_ttl_expired"));
-            assert_eq!(here.xdp(&packet).2, "delivered", "the stack counts this hop");
+            assert_eq!(there.arrive(&packet), (Action::Pass, packet.clone(), "pass_ttl_expired"));
+            assert_eq!(here.arrive(&packet).2, "delivered", "the stack counts this hop");
         }
     }
 }

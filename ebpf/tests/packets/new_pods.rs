@@ -26,23 +26,27 @@ fn a_connection_stays_with_the_stack_if_it_began_before_its_node_knew_the_pod() 
         let before = Picture { services: Default::default(), ..picture(Pods::Nowhere) };
         let mut kernel = Kernel::with(&before);
         let began = from_peer(segment(vip, 40_001, false));
-        assert_eq!(kernel.xdp(&began).2, "pass_not_for_vip");
+        assert_eq!(kernel.arrive(&began).2, "pass_not_for_vip");
         kernel.datapath.apply_at(&picture(Pods::Here), START).unwrap();
-        assert_eq!(kernel.xdp(&began), (Action::Pass, began.clone(), "pass_began_in_stack"));
+        assert_eq!(kernel.arrive(&began), (Action::Pass, began.clone(), "pass_began_in_stack"));
         for is_syn in [true, false] {
             let new = from_peer(segment(vip, 40_002, is_syn));
-            assert_eq!(kernel.xdp(&new).2, "delivered_from_peer", "it begins now");
+            assert_eq!(kernel.arrive(&new).2, "delivered_from_peer", "it begins now");
         }
-        assert_eq!(kernel.xdp(&segment(vip, 40_003, false)).2, "delivered", "the holder is here");
+        assert_eq!(
+            kernel.arrive(&segment(vip, 40_003, false)).2,
+            "delivered",
+            "the holder is here"
+        );
         let is_udp = |it: &crate::Frame| it.protocol == crate::UDP && it.to.ip() == vip;
         let datagram = requests().into_iter().find(is_udp).unwrap().bytes();
         assert_eq!(
-            kernel.xdp(&from_peer(datagram)).2,
+            kernel.arrive(&from_peer(datagram)).2,
             "delivered_from_peer",
             "it has no beginning"
         );
         kernel.datapath.apply_at(&picture(Pods::Here), START + Duration::from_secs(10)).unwrap();
-        assert_eq!(kernel.xdp(&began).2, "delivered_from_peer", "the pod is not new any more");
+        assert_eq!(kernel.arrive(&began).2, "delivered_from_peer", "the pod is not new any more");
     }
 }
 
@@ -58,7 +62,7 @@ fn a_connection_stays_with_its_pod_when_the_pod_comes_that_the_holder_meant() {
         let mut elsewhere = 0;
         let mut opened = Vec::new();
         for port in ports.clone() {
-            let (_, packet, reason) = kernel.xdp(&from_peer(segment(vip, port, true)));
+            let (_, packet, reason) = kernel.arrive(&from_peer(segment(vip, port, true)));
             elsewhere += usize::from(reason == "delivered_elsewhere");
             opened.push(pod(&packet));
         }
@@ -72,7 +76,7 @@ fn a_connection_stays_with_its_pod_when_the_pod_comes_that_the_holder_meant() {
         }
         kernel.datapath.apply_at(&after, START).unwrap();
         for (port, before) in ports.zip(opened) {
-            let (_, packet, reason) = kernel.xdp(&from_peer(segment(vip, port, false)));
+            let (_, packet, reason) = kernel.arrive(&from_peer(segment(vip, port, false)));
             assert_eq!(pod(&packet), before, "{port}: {reason}");
         }
     }
@@ -90,7 +94,7 @@ fn a_connection_of_an_old_pod_is_the_pods_although_its_entry_was_forgotten() {
     kernel.datapath.apply_at(&after, START).unwrap();
     let mut seen = BTreeMap::new();
     for port in 40_000..40_064 {
-        let (_, packet, reason) = kernel.xdp(&from_peer(segment(VIP4.into(), port, false)));
+        let (_, packet, reason) = kernel.arrive(&from_peer(segment(VIP4.into(), port, false)));
         *seen.entry((reason, packet[36..38].to_vec())).or_insert(0) += 1;
     }
     let seen: Vec<_> = seen.into_keys().collect();
@@ -104,5 +108,5 @@ fn a_connection_of_an_old_pod_is_the_pods_although_its_entry_was_forgotten() {
     }
     kernel.datapath.apply_at(&after, START + Duration::from_secs(1)).unwrap();
     let began = from_peer(segment(VIP4.into(), 40_099, false));
-    assert_eq!(kernel.xdp(&began).2, "pass_began_in_stack", "the old pod is gone");
+    assert_eq!(kernel.arrive(&began).2, "pass_began_in_stack", "the old pod is gone");
 }

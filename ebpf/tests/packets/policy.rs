@@ -42,7 +42,7 @@ fn only_clients_of_the_source_ranges_may_ask() {
     for (policy, may) in rows {
         kernel.datapath.apply(&with(picture(Pods::Here), &policy)).unwrap();
         for request in requests() {
-            let (action, _, reason) = kernel.xdp(&request.bytes());
+            let (action, _, reason) = kernel.arrive(&request.bytes());
             let expected = match may {
                 true => (Action::Pass, "delivered"),
                 false => (Action::Drop, "drop_source_not_allowed"),
@@ -70,11 +70,11 @@ fn refuses_as_kube_proxy_does_when_there_is_no_backend() {
             expected[18..20].fill(0);
             crate::build::seal_ipv4(&mut expected);
         }
-        let (action, out, reason) = kernel.xdp(&request.bytes());
+        let (action, out, reason) = kernel.arrive(&request.bytes());
         assert_eq!((action, reason), (Action::Transmit, "rejected_no_backend"), "{request:?}");
         assert_eq!(out, expected, "{request:?}");
         let from_peer = Frame { source: PEER, ..request };
-        assert_eq!(kernel.xdp(&from_peer.bytes()).2, "pass_no_backend");
+        assert_eq!(kernel.arrive(&from_peer.bytes()).2, "pass_no_backend");
     }
 }
 
@@ -121,7 +121,7 @@ fn only_pods_here_count_where_traffic_is_to_stay_local() {
         for port in 40_000..40_020 {
             let from = SocketAddr::new(request.from.ip(), port);
             let request = Frame { from, ..request.clone() };
-            let (action, out, reason) = kernel.xdp(&request.bytes());
+            let (action, out, reason) = kernel.arrive(&request.bytes());
             assert_eq!((action, reason), (Action::Pass, "delivered"), "{request:?}");
             assert_eq!(out, to_pod(&request).bytes(), "{request:?}");
         }
@@ -132,7 +132,7 @@ fn only_pods_here_count_where_traffic_is_to_stay_local() {
     ] {
         kernel.datapath.apply(&with(picture(Pods::Elsewhere), policy)).unwrap();
         for request in requests() {
-            let (got, _, reason) = kernel.xdp(&request.bytes());
+            let (got, _, reason) = kernel.arrive(&request.bytes());
             assert_eq!((got, reason), (action, expected), "{request:?}");
         }
     }
@@ -185,7 +185,7 @@ fn datagram(port: u16) -> Vec<u8> {
 
 /// The node a packet is sent to.
 fn chosen(kernel: &mut Kernel, packet: &[u8]) -> u8 {
-    let (action, out, reason) = kernel.xdp(packet);
+    let (action, out, reason) = kernel.arrive(packet);
     assert_eq!((action, reason, &out[..5]), (Action::Transmit, "forwarded", &node(0)[..5]));
     out[5]
 }
@@ -252,14 +252,14 @@ fn where_all_backends_drain_flows_stay_and_new_ones_are_turned_away() {
         if *port >= PORTS.start + FEW {
             continue;
         }
-        let (action, _, reason) = kernel.xdp(&segment(*port + 1_000, true));
+        let (action, _, reason) = kernel.arrive(&segment(*port + 1_000, true));
         assert_eq!((action, reason), (Action::Transmit, "rejected_no_backend"), "flow {port}");
-        let (_, _, reason) = kernel.xdp(&datagram(*port));
+        let (_, _, reason) = kernel.arrive(&datagram(*port));
         assert_eq!(reason, "rejected_no_backend", "of UDP nobody can tell");
     }
     let pass = Policy { empty: WhenEmpty::Pass, ..reject };
     kernel.datapath.apply(&spread(&[], &pass)).unwrap();
-    let (action, _, reason) = kernel.xdp(&segment(41_000, true));
+    let (action, _, reason) = kernel.arrive(&segment(41_000, true));
     assert_eq!((action, reason), (Action::Pass, "pass_no_backend"));
     // One is ready again.
     kernel.datapath.apply(&spread(&[2], &pass)).unwrap();

@@ -24,7 +24,7 @@ fn all_fragments_of_a_reply_get_the_vip() {
         let expected = Frame { from: request.to, ..reply.clone() };
         let later = fragments(&reply)[1].clone();
         kernel.leaves_alone(&later, "no first one yet");
-        let _ = kernel.xdp(&request.bytes());
+        let _ = kernel.arrive(&request.bytes());
         for (piece, expected) in fragments(&reply).into_iter().zip(fragments(&expected)) {
             assert_eq!(kernel.egress(&piece), (expected, Some("restored")), "{reply:?}");
         }
@@ -92,7 +92,7 @@ fn services_that_share_a_pod_and_port_are_told_apart_by_flow() {
         let second = Frame { to, from: (first.from.ip(), 40_002).into(), ..first.clone() };
         for request in [&first, &second] {
             kernel.leaves_alone(&reply(request).bytes(), "ambiguous");
-            let _ = kernel.xdp(&request.bytes());
+            let _ = kernel.arrive(&request.bytes());
         }
         for request in [first, second] {
             let expected = Frame { from: request.to, ..reply(&request) }.bytes();
@@ -107,7 +107,7 @@ fn services_that_share_a_pod_and_port_are_told_apart_by_flow() {
 fn replies_behind_vlan_tags_get_the_vip() {
     let mut kernel = Kernel::with(&picture(Pods::Here));
     for request in requests() {
-        let _ = kernel.xdp(&request.bytes());
+        let _ = kernel.arrive(&request.bytes());
         let reply = reply(&request);
         let expected = Frame { from: request.to, ..reply.clone() };
         for tags in [&[(0x8100, 10)][..], &[(0x88a8, 10), (0x8100, 20)]] {
@@ -131,7 +131,7 @@ fn replies_behind_extension_headers_get_the_vip() {
     const DESTINATION: u8 = 60;
     let mut kernel = Kernel::with(&picture(Pods::Here));
     for request in requests().iter().filter(|request| !request.to.is_ipv4()) {
-        let _ = kernel.xdp(&request.bytes());
+        let _ = kernel.arrive(&request.bytes());
         let reply = reply(request);
         let expected = Frame { from: request.to, ..reply.clone() };
         let chains: [&[u8]; 3] = [
@@ -157,7 +157,7 @@ fn replies_behind_extension_headers_get_the_vip() {
 fn fragments_of_a_reply_behind_another_extension_header_get_the_vip() {
     let mut kernel = Kernel::with(&picture(Pods::Here));
     let request = requests().into_iter().find(|it| it.protocol == UDP && !it.to.is_ipv4()).unwrap();
-    let _ = kernel.xdp(&request.bytes());
+    let _ = kernel.arrive(&request.bytes());
     let reply = reply(&request);
     let expected = Frame { from: request.to, ..reply.clone() };
     let behind = |frame: &Frame, piece: &[u8]| {
@@ -177,7 +177,7 @@ fn fragments_of_a_reply_with_options_of_its_own_get_the_vip() {
     let reply = reply(&request);
     let expected = Frame { from: request.to, ..reply.clone() };
     kernel.leaves_alone(&pieces_with_options(&reply)[1], "no first one yet");
-    let _ = kernel.xdp(&request.bytes());
+    let _ = kernel.arrive(&request.bytes());
     let pieces = pieces_with_options(&reply).into_iter().zip(pieces_with_options(&expected));
     for (piece, restored) in pieces {
         let tag = &[(0x8100, 10)];
@@ -201,7 +201,7 @@ fn a_clients_port_that_asks_two_vips_of_one_pods_port_is_answered_by_each() {
         let other = if first.to.is_ipv4() { ip("192.168.1.241") } else { ip("fd00:1::f1") };
         let second = Frame { to: (other, 80).into(), ..first.clone() };
         for request in [&first, &second, &first, &second] {
-            let delivered = kernel.xdp(&request.bytes()).1;
+            let delivered = kernel.arrive(&request.bytes()).1;
             let l4 = if first.to.is_ipv4() { 34 } else { 54 };
             let port = u16::from_be_bytes([delivered[l4], delivered[l4 + 1]]);
             let is_alone = request.to == first.to || first.protocol == SCTP;
@@ -225,7 +225,7 @@ const FIN_ACK: u8 = 0x11;
 
 /// The client's port at which the pod sees a request.
 fn seen_from(kernel: &mut Kernel, request: &[u8]) -> u16 {
-    let (_, delivered, _) = kernel.xdp(request);
+    let (_, delivered, _) = kernel.arrive(request);
     let l4 = if delivered[12] == 0x08 { 34 } else { 54 };
     u16::from_be_bytes([delivered[l4], delivered[l4 + 1]])
 }
@@ -252,7 +252,7 @@ fn who_asks_the_pod_itself_gets_the_pods_answer() {
                 }
                 let opening = flags(&direct, SYN);
                 let passed = (Action::Pass, opening.clone(), "pass_not_for_vip");
-                assert_eq!(kernel.xdp(&opening), passed);
+                assert_eq!(kernel.arrive(&opening), passed);
                 for sent in [SYN_ACK, ACK, FIN_ACK] {
                     kernel.leaves_alone(&flags(&reply(&request), sent), "it was asked directly");
                 }
@@ -301,12 +301,12 @@ fn a_client_keeps_its_port_when_the_service_gets_another_address() {
     let mut kernel = Kernel::with(&first);
     let all = requests().into_iter().filter(|it| it.protocol != SCTP);
     let all: Vec<_> = all.map(|it| Frame { from: (it.from.ip(), 800).into(), ..it }).collect();
-    all.iter().for_each(|it| drop(kernel.xdp(&it.bytes())));
+    all.iter().for_each(|it| drop(kernel.arrive(&it.bytes())));
     kernel.datapath.apply(&second).unwrap();
     for old in all {
         let new = Frame { to: (other(old.to.ip()), 80).into(), ..old.clone() };
         let opening = if old.protocol == UDP { new.bytes() } else { with_flags(&new, SYN) };
-        let delivered = kernel.xdp(&opening).1;
+        let delivered = kernel.arrive(&opening).1;
         let l4 = if old.to.is_ipv4() { 34 } else { 54 };
         assert_eq!(delivered[l4..l4 + 2], 800_u16.to_be_bytes(), "{new:?}");
         let restored = Frame { from: new.to, ..reply(&old) }.bytes();
@@ -334,7 +334,7 @@ fn a_flow_keeps_its_vip_when_its_pod_gets_another_one_and_loses_the_first() {
     let of_v4 = requests().into_iter().filter(|it| it.to.is_ipv4() && it.protocol != SCTP);
     for old in of_v4 {
         let answered = |kernel: &mut Kernel, request: &Frame| {
-            let delivered = kernel.xdp(&request.bytes()).1;
+            let delivered = kernel.arrive(&request.bytes()).1;
             let port = u16::from_be_bytes([delivered[34], delivered[35]]);
             let answer = Frame { to: (request.from.ip(), port).into(), ..reply(request) };
             let expected = Frame { from: request.to, ..reply(request) }.bytes();

@@ -47,7 +47,7 @@ pub fn segment(vip: IpAddr, port: u16, is_syn: bool) -> Vec<u8> {
 fn node(kernel: &mut Kernel, packet: &[u8], is_tagged: bool) -> u8 {
     let frame =
         if is_tagged { crate::build::tagged(packet, &[(0x8100, 7)]) } else { packet.into() };
-    let (action, out, reason) = kernel.xdp(&frame);
+    let (action, out, reason) = kernel.arrive(&frame);
     assert_eq!((action, reason), (Action::Transmit, "forwarded"));
     out[5]
 }

@@ -31,7 +31,7 @@ fn a_service_with_too_many_sources_keeps_no_other_out() {
         assert!(error.is_partial() && error.is_full(), "{}", error.chain());
         assert!(matches!(error, Error::Lacking { entries: 1, .. }), "{}", error.chain());
         for request in requests() {
-            let (action, _, reason) = kernel.xdp(&request.bytes());
+            let (action, _, reason) = kernel.arrive(&request.bytes());
             assert_eq!((action, reason), (Action::Pass, "delivered"), "{request:?}");
         }
     }

@@ -46,7 +46,7 @@ fn a_packet_that_was_carried_or_refused_has_a_sample() {
     for (verdict, picture) in rows {
         kernel.datapath.apply(&picture).unwrap();
         for request in requests() {
-            let (_, left, reason) = kernel.xdp(&request.bytes());
+            let (_, left, reason) = kernel.arrive(&request.bytes());
             assert_eq!(reason, verdict, "{request:?}");
             let found = read(&mut samples);
             let [sample] = &found[..] else { panic!("{verdict}: {found:?} of {request:?}") };
@@ -75,20 +75,20 @@ fn a_packet_that_was_carried_or_refused_has_a_sample() {
         ("arp_answered", arp(BROADCAST, 1, (CLIENT, CLIENT4), ([0; 6], VIP4))),
     ];
     for (verdict, packet) in others {
-        let (_, _, reason) = kernel.xdp(&packet);
+        let (_, _, reason) = kernel.arrive(&packet);
         assert_eq!((reason, read(&mut samples)), (verdict, vec![]));
     }
     let taken = samples.taken().unwrap();
     assert_eq!((taken.written, taken.limited, taken.full), (5 * requests().len() as u64, 0, 0));
 
     // A process that takes over reads what the one before left, and what comes.
-    let left_unread = kernel.xdp(&requests()[0].bytes());
+    let left_unread = kernel.arrive(&requests()[0].bytes());
     assert_eq!(left_unread.2, "drop_source_not_allowed");
     drop(samples);
     let (next, fence) = Datapath::open(kernel.directory.path()).unwrap();
     (kernel.datapath, kernel.fence) = (next, fence);
     let mut samples = kernel.datapath.samples().unwrap();
-    let _ = kernel.xdp(&requests()[1].bytes());
+    let _ = kernel.arrive(&requests()[1].bytes());
     let clients: Vec<_> = read(&mut samples).iter().map(|sample| sample.client).collect();
     assert_eq!(clients, [end(requests()[0].from), end(requests()[1].from)]);
 }

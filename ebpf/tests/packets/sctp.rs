@@ -63,7 +63,7 @@ fn packets_of_all_lengths_get_their_port_both_ways() {
                 bytes.extend([0xee; 5]);
                 bytes
             };
-            let (action, out, reason) = kernel.xdp(&padded(&request));
+            let (action, out, reason) = kernel.arrive(&padded(&request));
             assert_eq!((action, reason), (Action::Pass, "delivered"), "{length}");
             assert_eq!(out, padded(&delivered), "{length} octets to the pod");
             let left = kernel.egress(&padded(&answer));
@@ -86,7 +86,7 @@ fn a_checksum_that_is_still_to_be_computed_stays_so() {
     for request in both_families() {
         let pod = pod(request.to.ip(), true);
         let delivered = Frame { to: pod, ..request.clone() };
-        assert_eq!(kernel.xdp(&unfinished(&request)).1, unfinished(&delivered));
+        assert_eq!(kernel.arrive(&unfinished(&request)).1, unfinished(&delivered));
         let answer = reply(&request, pod);
         let restored = Frame { from: request.to, ..answer.clone() };
         assert_eq!(kernel.egress(&unfinished(&answer)).0, unfinished(&restored));
@@ -97,7 +97,7 @@ fn a_checksum_that_is_still_to_be_computed_stays_so() {
 fn a_packet_that_says_it_is_shorter_than_its_header_is_left_alone() {
     let mut kernel = Kernel::with(&picture(Pods::Here));
     for request in both_families() {
-        let _ = kernel.xdp(&request.bytes());
+        let _ = kernel.arrive(&request.bytes());
         let answer = reply(&request, pod(request.to.ip(), true));
         let short = |frame: &Frame| {
             let mut bytes = frame.bytes();
@@ -106,7 +106,7 @@ fn a_packet_that_says_it_is_shorter_than_its_header_is_left_alone() {
             bytes
         };
         let packet = short(&request);
-        assert_eq!(kernel.xdp(&packet), (Action::Pass, packet.clone(), "pass_truncated"));
+        assert_eq!(kernel.arrive(&packet), (Action::Pass, packet.clone(), "pass_truncated"));
         assert_eq!(kernel.held_back(&short(&answer)), Some("drop_restore_failed"));
     }
 }
@@ -119,9 +119,9 @@ fn fragments_whose_port_would_change_are_left_to_the_stack_with_all_of_their_pac
     for request in both_families() {
         let reasons = ["pass_sctp_pieces", "pass_fragment", "pass_fragment"];
         for (piece, reason) in fragments(&request).into_iter().zip(reasons) {
-            assert_eq!(kernel.xdp(&piece), (Action::Pass, piece.clone(), reason));
+            assert_eq!(kernel.arrive(&piece), (Action::Pass, piece.clone(), reason));
         }
-        let _ = kernel.xdp(&request.bytes());
+        let _ = kernel.arrive(&request.bytes());
         let first = fragments(&reply(&request, pod(request.to.ip(), true)))[0].clone();
         assert_eq!(kernel.held_back(&first), Some("drop_restore_failed"));
     }
@@ -148,7 +148,7 @@ fn fragments_that_keep_their_port_are_carried() {
         let pod: SocketAddr = (pod(request.to.ip(), true).ip(), request.to.port()).into();
         let delivered = fragments(&Frame { to: pod, ..request.clone() });
         for (piece, expected) in fragments(&request).into_iter().zip(delivered) {
-            assert_eq!(kernel.xdp(&piece), (Action::Pass, expected, "delivered"));
+            assert_eq!(kernel.arrive(&piece), (Action::Pass, expected, "delivered"));
         }
         let answer = reply(&request, pod);
         let restored = fragments(&Frame { from: request.to, ..answer.clone() });

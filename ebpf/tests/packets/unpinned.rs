@@ -24,7 +24,7 @@ fn works_without_a_bpf_filesystem_until_it_ends() {
         datapath.apply(&picture(Pods::Here)).unwrap();
         fence.set(Duration::MAX).unwrap();
         for _ in 0..2 {
-            datapath.attach("lo", Wanted::Only(Mode::Generic)).unwrap();
+            datapath.attach("lo", Wanted::Only(Mode::Tc)).unwrap();
             assert_eq!(datapath.others_at_egress("lo").unwrap(), []);
         }
         let question = arp(BROADCAST, 1, (CLIENT, CLIENT4), ([0; 6], VIP4));

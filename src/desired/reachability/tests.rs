@@ -4,10 +4,11 @@ use crate::fixture::{VIP, node, view};
 /// An interface whose MAC ends in the last number.
 fn interface(name: &str, last: u8, addresses: &[&str]) -> Interface {
     Interface {
+        port_macs: vec![],
         name: name.into(),
         mac: format!("02:00:00:00:01:{last:02x}"),
         addresses: addresses.iter().map(|it| it.parse().unwrap()).collect(),
-        forwarding: Forwarding::Xdp,
+        forwarding: Forwarding::Programs,
         attachment: None,
         own_pods: false,
     }

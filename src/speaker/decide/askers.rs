@@ -96,10 +96,11 @@ mod tests {
             let addresses = addresses.iter().map(|it| it.parse().unwrap()).collect();
             let name = "eth0".to_owned();
             let interface = Interface {
+                port_macs: vec![],
                 name,
                 mac: String::new(),
                 addresses,
-                forwarding: crate::facts::Forwarding::Xdp,
+                forwarding: crate::facts::Forwarding::Programs,
                 attachment: None,
                 own_pods: false,
             };

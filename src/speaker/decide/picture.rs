@@ -46,8 +46,8 @@ pub(super) fn picture(
 ) -> Picture {
     let is_vip = |ip: IpAddr| vips.get(&ip).is_some_and(|vip| !vip.is_address_of_a_node());
     let index = |name: &String| {
-        let is_xdp = known.interfaces.get(name) == Some(&Forwarding::Xdp);
-        known.links.by_name.get(name).filter(|_| is_xdp).map(|link| link.index)
+        let has_programs = known.interfaces.get(name) == Some(&Forwarding::Programs);
+        known.links.by_name.get(name).filter(|_| has_programs).map(|link| link.index)
     };
     let mut picture = Picture::default();
     for (vip, interfaces) in announced {
@@ -59,9 +59,10 @@ pub(super) fn picture(
         }
     }
     for (_, facts) in facts.iter().filter(|(node, _)| *node != known.me) {
-        let macs = facts.interfaces.iter().filter_map(|i| Some((i.mac()?, addresses(i, is_vip))));
-        picture.peers.extend(macs);
-        let finds = |it: &&Interface| facts.finds_flows && it.forwarding == Forwarding::Xdp;
+        for interface in &facts.interfaces {
+            picture.peers.extend(interface.macs().map(|mac| (mac, addresses(interface, is_vip))));
+        }
+        let finds = |it: &&Interface| facts.finds_flows && it.forwarding == Forwarding::Programs;
         picture.finders.extend(facts.interfaces.iter().filter(finds).filter_map(Interface::mac));
     }
     // The kernel keeps every program on this node from announcing a VIP that the node does not hold.

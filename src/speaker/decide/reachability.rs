@@ -129,7 +129,7 @@ mod tests {
     use crate::speaker::step_down::Unreached;
 
     fn decision(me: u8, view: &View, liveness: &[(IpAddr, Liveness)]) -> Decision {
-        let interfaces = BTreeMap::from([("eth0".to_owned(), Forwarding::Xdp)]);
+        let interfaces = BTreeMap::from([("eth0".to_owned(), Forwarding::Programs)]);
         let (me, links, liveness) = (node(me), links(me), liveness.iter().copied().collect());
         let clear = BTreeMap::from([(VIP.into(), herald_announcer::AddressCheck::Clear)]);
         let (observed, view) = (observed(), Arc::new(view.clone()));
@@ -172,7 +172,7 @@ mod tests {
     #[test]
     fn nobody_asks_while_the_election_stands_still() {
         let (view, me, links) = (Arc::new(held(&[])), node(2), links(2));
-        let interfaces = BTreeMap::from([("eth0".to_owned(), Forwarding::Xdp)]);
+        let interfaces = BTreeMap::from([("eth0".to_owned(), Forwarding::Programs)]);
         let clear = BTreeMap::from([(VIP.into(), herald_announcer::AddressCheck::Clear)]);
         let observed = observed();
         let asked = |has_session| {

@@ -13,7 +13,7 @@ use crate::fixture::{
 use crate::observed::Observed;
 
 fn decision(view: &View, me: u8, leaving: bool) -> Decision {
-    decide_with(&observed(), view, me, Forwarding::Xdp, leaving)
+    decide_with(&observed(), view, me, Forwarding::Programs, leaving)
 }
 
 fn decide_with(
@@ -135,7 +135,7 @@ fn probes_for_a_vip_nobody_ever_announced_and_is_silent_meanwhile() {
     let view = claimed(assigned(view(1)), vip_key(), 1);
     for address_checks in [BTreeMap::new(), BTreeMap::from([(VIP.into(), AddressCheck::Probing)])] {
         let decided =
-            decide_checked(&observed(), &view, 1, Forwarding::Xdp, false, &address_checks);
+            decide_checked(&observed(), &view, 1, Forwarding::Programs, false, &address_checks);
         assert!(decided.neighbourhood.probed.contains_key(&IpAddr::from(VIP)));
         assert_eq!((decided.picture.vips.len(), decided.announced.vips.len()), (0, 0));
         assert_eq!(decided.puts, BTreeMap::new());
@@ -153,7 +153,8 @@ fn remembers_an_announced_vip_and_takes_it_over_without_a_probe() {
     let put = Put { value: Some(b"n1".to_vec()), guard: Guard { key: vip_key(), term: 1 } };
     assert_eq!(puts, BTreeMap::from([(key.clone(), put)]));
     view.records.insert(key, b"n1".to_vec());
-    let at_once = decide_checked(&observed(), &view, 1, Forwarding::Xdp, false, &BTreeMap::new());
+    let at_once =
+        decide_checked(&observed(), &view, 1, Forwarding::Programs, false, &BTreeMap::new());
     assert_eq!((at_once.picture.vips.len(), at_once.announced.vips.len()), (1, 1));
     assert_eq!(at_once.puts, BTreeMap::new());
 }
@@ -162,7 +163,7 @@ fn remembers_an_announced_vip_and_takes_it_over_without_a_probe() {
 fn keeps_a_vip_that_another_machine_uses_but_does_not_announce_it() {
     let view = claimed(assigned(view(1)), vip_key(), 1);
     let blocked = BTreeMap::from([(VIP.into(), AddressCheck::Blocked)]);
-    let decided = decide_checked(&observed(), &view, 1, Forwarding::Xdp, false, &blocked);
+    let decided = decide_checked(&observed(), &view, 1, Forwarding::Programs, false, &blocked);
     assert_eq!((decided.picture.vips.len(), decided.announced.vips.len()), (0, 0));
     assert_eq!(decided.releases, BTreeSet::new());
 }
@@ -180,7 +181,7 @@ fn releases_a_vip_that_no_service_has_any_more() {
     let mut observed = observed();
     observed.services.remove(&service_name());
     let view = claimed(assigned(view(1)), vip_key(), 1);
-    let decided = decide_with(&observed, &view, 1, Forwarding::Xdp, false);
+    let decided = decide_with(&observed, &view, 1, Forwarding::Programs, false);
     assert_eq!(decided.releases, BTreeSet::from([vip_key()]));
     assert_eq!(decided.picture.vips.len(), 0);
 }
@@ -225,7 +226,7 @@ fn stops_announcing_what_it_is_asked_to_hand_over_and_releases_it() {
 fn makes_a_plan_only_if_the_decision_is_reported() {
     let (observed, view) = (observed(), claimed(view(1), ClaimKey::Allocator, 1).into());
     let (me, links) = (node(1), links(1));
-    let interfaces = BTreeMap::from([("eth0".to_owned(), Forwarding::Xdp)]);
+    let interfaces = BTreeMap::from([("eth0".to_owned(), Forwarding::Programs)]);
     let address_checks = BTreeMap::new();
     for (database, is_reported, is_planned) in [
         (Database::ServiceStatus, true, true),
@@ -253,7 +254,7 @@ fn keeps_the_pods_of_a_node_that_lives_without_its_speaker() {
                 &observed(),
                 &view,
                 &links(1),
-                &BTreeMap::from([("eth0".to_owned(), Forwarding::Xdp)]),
+                &BTreeMap::from([("eth0".to_owned(), Forwarding::Programs)]),
                 &BTreeMap::new(),
             )
         })
@@ -297,12 +298,12 @@ fn hands_over_from_a_cordoned_node_what_another_can_have() {
     for name in ["n1", "n2"] {
         observed.nodes.get_mut(name).unwrap().cordoned = true;
     }
-    let decided = decide_with(&observed, &view, 1, Forwarding::Xdp, false);
+    let decided = decide_with(&observed, &view, 1, Forwarding::Programs, false);
     assert_eq!(decided.releases, BTreeSet::from([vip_key()]));
     assert_eq!(decided.wanted.claims[&vip_key()], [node(3)].into());
     assert_eq!((decided.picture.vips.len(), decided.picture.services.len()), (0, 2), "forwards on");
     observed.nodes.get_mut("n3").unwrap().cordoned = true;
-    let decided = decide_with(&observed, &view, 1, Forwarding::Xdp, false);
+    let decided = decide_with(&observed, &view, 1, Forwarding::Programs, false);
     assert_eq!((decided.releases.len(), decided.announced.vips.len()), (0, 1), "nobody else can");
 }
 
@@ -317,7 +318,7 @@ fn releases_the_vips_of_an_interface_that_goes_down() {
             view: &view,
             links,
             gateways: &BTreeSet::new(),
-            interfaces: &BTreeMap::from([("eth0".to_owned(), Forwarding::Xdp)]),
+            interfaces: &BTreeMap::from([("eth0".to_owned(), Forwarding::Programs)]),
             address_checks: &BTreeMap::from([(IpAddr::from(VIP), AddressCheck::Clear)]),
             liveness: &BTreeMap::new(),
             paths: &PathKnowledge::default(),
@@ -349,7 +350,7 @@ fn tells_the_election_which_nodes_are_preferred() {
             crate::observed::PreferredNodes { weight: 30, selector: everywhere.clone() };
         ad.preferred_nodes = vec![preferred];
     }
-    let decided = decide_with(&observed, &assigned(view(1)), 1, Forwarding::Xdp, false);
+    let decided = decide_with(&observed, &assigned(view(1)), 1, Forwarding::Programs, false);
     let preferred: Eligible = (1..=3).map(|n| (node(n), 30)).collect();
     assert_eq!(decided.wanted.claims[&vip_key()], preferred);
 }
@@ -370,13 +371,13 @@ fn an_external_ip_is_claimed_and_announced_and_its_record_stays() {
     let view = claimed(assigned(view(1)), ClaimKey::Allocator, 1);
     let mut view = claimed(view, key, 1);
     view.records.insert(records::announced_key(external), b"n1".to_vec());
-    let decided = decide_with(&observed, &view, 1, Forwarding::Xdp, false);
+    let decided = decide_with(&observed, &view, 1, Forwarding::Programs, false);
     assert!(decided.announced.vips.contains_key(&external));
     assert!(decided.wanted.claims.contains_key(&key));
     assert_eq!(decided.puts, BTreeMap::new(), "its record is not stale");
     assert_eq!(decided.plan.unwrap().assignments[&service_name()].addresses, [IpAddr::from(VIP)]);
     Arc::make_mut(observed.services.get_mut(&service_name()).unwrap()).external_ips.clear();
-    let decided = decide_with(&observed, &view, 1, Forwarding::Xdp, false);
+    let decided = decide_with(&observed, &view, 1, Forwarding::Programs, false);
     assert_eq!(decided.releases, BTreeSet::from([key]));
     assert_eq!(decided.puts[&records::announced_key(external)].value, None);
 }
@@ -405,7 +406,7 @@ proptest! {
             cluster.view = claimed(cluster.view, ClaimKey::Allocator, 1);
         }
         let (me, links, address_checks) = (node(1), links(1), BTreeMap::new());
-        let interfaces = BTreeMap::from([("eth0".to_owned(), Forwarding::Xdp)]);
+        let interfaces = BTreeMap::from([("eth0".to_owned(), Forwarding::Programs)]);
         for (what, n, is_on) in edits {
             // Half of them change endpoints alone.
             cluster.edit(if what < 18 { what } else { 0 }, n, is_on);

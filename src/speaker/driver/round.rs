@@ -106,13 +106,13 @@ impl Driver {
         }
     }
 
-    /// Has interfaces try native XDP again that other nodes' tests took it from.
+    /// Has interfaces try the wanted mode again that other nodes' tests took it from.
     fn recover(&mut self, now: BootTime) {
         let reasons = self.parts.interfaces.reasons().into_iter();
         let lost = reasons.filter(|(_, reason)| step_down::is_by_tests(*reason));
         for name in self.recovery.follow(&lost.map(|(name, _)| name).collect(), now) {
             match self.parts.interfaces.retry_native(Some(&name)) {
-                Ok(()) => tracing::info!(interface = name, "native XDP is to be tried again"),
+                Ok(()) => tracing::info!(interface = name, "the wanted mode is to be tried again"),
                 Err(reason) => {
                     tracing::debug!(interface = name, reason = reason.label(), "no new try")
                 }

@@ -1,4 +1,4 @@
-//! Interfaces that wait until it is this node's turn to attach native XDP (edge). [`crate::speaker::turns`]
+//! Interfaces that wait until it is this node's turn to change their mode (edge). [`crate::speaker::turns`]
 //! says when that is.
 
 use herald_announcer::Links;
@@ -8,14 +8,14 @@ use super::{Served, ServedInterfaces, Why, attached_as};
 use crate::status::{InterfaceReason, RetryReason};
 
 impl ServedInterfaces {
-    /// Has an interface, or each that could be better, wait for its turn to get native XDP.
+    /// Has an interface, or each that could be better, wait for its turn to get the wanted mode.
     ///
     /// # Errors
     ///
     /// Why there is none.
     pub fn retry_native(&mut self, interface: Option<&str>) -> Result<(), RetryReason> {
         let is_meant = |name: &String| interface.is_none_or(|interface| interface == name);
-        if self.cilium.claim().is_some() {
+        if self.served.values().any(Served::is_ciliums) {
             return Err(RetryReason::LeftToCilium);
         }
         let (mut refusal, mut is_any) = (RetryReason::NotServed, false);
@@ -26,9 +26,10 @@ impl ServedInterfaces {
             match (served.mode, served.index, self.choices.of(name).is_free()) {
                 (Some(Mode::Native), ..) => refusal = RetryReason::IsNative,
                 (.., false) => refusal = RetryReason::AskedFor,
+                _ if served.why.is_none() => refusal = RetryReason::AskedFor,
                 (_, None, _) => {}
                 _ => {
-                    let words = "native XDP is tried again when it is this node's turn";
+                    let words = "the wanted mode is tried again when it is this node's turn";
                     served.why = Some(Why::new(InterfaceReason::WaitsForTurn, words));
                     is_any = true;
                 }
@@ -37,12 +38,12 @@ impl ServedInterfaces {
         if is_any { Ok(()) } else { Err(refusal) }
     }
 
-    /// Whether an interface waits for native XDP.
+    /// Whether an interface waits for its turn.
     pub fn wants_turn(&self) -> bool {
         self.served.values().any(Served::waits)
     }
 
-    /// Attaches native XDP where it is waited for, if the driver takes it. The link may go for a moment.
+    /// Gives waiting interfaces the wanted mode, if they take it. The link may go for a moment.
     pub fn take_turn(&mut self, links: &Links) {
         let waiting = self.served.iter().filter(|(_, served)| served.waits());
         for name in waiting.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
@@ -52,7 +53,7 @@ impl ServedInterfaces {
             else {
                 continue;
             };
-            let served = attached_as(link, datapath.improve(&name, wanted));
+            let served = attached_as(link, datapath.attach(&name, wanted));
             self.set(&name, served);
         }
     }

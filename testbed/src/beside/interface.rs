@@ -4,6 +4,7 @@
 use std::process::Command;
 
 use anyhow::{Context, ensure};
+use aya::programs::{ProgramInfo, SchedClassifier, TcAttachType};
 
 use crate::lab::Lab;
 use crate::lab::addresses::{host, number};
@@ -51,8 +52,8 @@ pub fn resize(lab: &Lab, node: &str, mtu: u16) -> anyhow::Result<Attached> {
     attached.or_else(|_| Pass::load()?.attach(&port))
 }
 
-/// What iproute2 says about the XDP program on a node's `eth0`, its mode first (`xdp` or
-/// `xdpgeneric`): nothing if there is none.
+/// The programs for packets that arrive at a node's `eth0`: what iproute2 says about XDP, its mode first, and the names
+/// of those at tcx. Nothing if there are none.
 ///
 /// # Errors
 ///
@@ -64,7 +65,14 @@ pub fn program(lab: &Lab, node: &str) -> anyhow::Result<String> {
     ensure!(output.status.success(), "{said}");
     let mode = said.split_whitespace().filter(|word| word.starts_with("xdp"));
     let program = said.lines().filter(|line| line.contains("prog/")).map(str::trim);
-    Ok(mode.chain(program).collect::<Vec<_>>().join(" "))
+    let at_tc = || Ok(SchedClassifier::query_tcx("eth0", TcAttachType::Ingress)?.1);
+    // Linux before 6.6 has no tcx.
+    let at_tc = lab.netns(node)?.inside(at_tc).unwrap_or_default();
+    Ok(mode
+        .chain(program)
+        .chain(at_tc.iter().filter_map(ProgramInfo::name_as_str))
+        .collect::<Vec<_>>()
+        .join(" "))
 }
 
 /// Waits until a node's speaker says that `eth0` is served in this mode, and returns the row.

@@ -27,6 +27,8 @@ pub struct Speakers {
     nodes: Vec<String>,
     running: BTreeMap<String, Process>,
     last_start: Option<LastStart>,
+    /// The `--datapath` of those that are started from now on, unless their flags have one.
+    pub datapath: &'static str,
 }
 
 /// How all speakers were started last.
@@ -42,7 +44,14 @@ impl Speakers {
     pub fn new(manifests: &Path, logs: &Path, nodes: &[String]) -> Self {
         let release = Release { program: None, manifests: manifests.to_owned() };
         let logs = logs.to_owned();
-        Self { release, logs, nodes: nodes.to_owned(), running: BTreeMap::new(), last_start: None }
+        Self {
+            release,
+            logs,
+            nodes: nodes.to_owned(),
+            running: BTreeMap::new(),
+            last_start: None,
+            datapath: "auto",
+        }
     }
 
     /// What is installed, and started from now on.
@@ -208,7 +217,9 @@ impl Speakers {
             Some(program) => program.clone(),
             None => herald()?,
         };
-        command(&program, (name, node), flags, kubeconfig)
+        let mut command = command(&program, (name, node), flags, kubeconfig)?;
+        command.env("HERALD_DATAPATH", self.datapath);
+        Ok(command)
     }
 
     fn log_file(&self, node: &str) -> PathBuf {
@@ -349,8 +360,6 @@ fn command(
     }
     let mut command = Command::new(program);
     command.args(["speaker", "--node-name", name]);
-    // As in `Scenario::speaker_command`.
-    command.env("HERALD_DATAPATH", "prefer-native");
     let has = |part: &str| flags.iter().any(|flag| flag.contains(part));
     let may_be_raft = has("raft") || has("--voters") || has("auto");
     if may_be_raft && !have_timing(flags) {

@@ -8,7 +8,7 @@ use serde::Serialize;
 /// All of them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Report {
-    /// How the speakers carry traffic: `native`, `generic` or `off`; all of them, if they differ.
+    /// How the speakers carry traffic: `native`, `tc` or `off`; all of them, if they differ.
     pub datapath: String,
     /// The VIPs assigned to the Service, IPv4 first.
     pub vips: Vec<IpAddr>,

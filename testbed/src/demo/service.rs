@@ -84,8 +84,8 @@ fn start(stage: &mut Stage) -> anyhow::Result<()> {
         }
     }
     stage.report.datapath = modes.into_iter().collect::<Vec<_>>().join(",");
-    let line = format!("three sessions open, traffic is carried by {} XDP", stage.report.datapath);
-    stage.teller.expect(stage.report.datapath == "native", &line);
+    let line = format!("three sessions open, traffic is carried in {} mode", stage.report.datapath);
+    stage.teller.expect(stage.report.datapath == "tc", &line);
     Ok(())
 }
 

@@ -101,6 +101,15 @@ impl Lab {
         self.passes.clear();
     }
 
+    /// Undoes [`Lab::lose_native_forwarding`].
+    ///
+    /// # Errors
+    ///
+    /// If a tool refuses.
+    pub fn mend_native_forwarding(&self) -> anyhow::Result<()> {
+        LAN.into_iter().try_for_each(|host| cable::compute_checksums(host, self.netns(host.name)?))
+    }
+
     /// Takes away what native XDP needs at the nodes' ports: the program of [`pass`], and checksums
     /// that are finished before a frame enters a veth. So it is where nodes are containers, in kind and
     /// k3d for example.

@@ -10,6 +10,7 @@ mod connections;
 mod fates;
 mod plan;
 mod pods;
+mod proxy;
 mod stage;
 
 use std::collections::BTreeMap;
@@ -22,6 +23,7 @@ use anyhow::ensure;
 use self::connections::{Connections, Kind, Loss, Seen};
 use self::fates::Fates;
 use self::plan::Plan;
+pub use self::proxy::Proxies;
 use self::stage::Stage;
 use crate::client::Transport;
 use crate::clock;
@@ -48,16 +50,22 @@ const RESTS: [Duration; 4] =
 /// So long before the first loss its reason is looked for.
 const BEFORE: Duration = Duration::from_secs(15);
 
-/// Keeps two thousand connections for so long.
+/// Keeps two thousand connections for so long. With `proxies` they carry them, and what is lost is only told.
 ///
 /// # Errors
 ///
 /// If one was lost: when, which, and what happened before; or if something else went wrong.
-pub fn run(scenario: &mut Scenario, time: Duration, seed: u64) -> anyhow::Result<()> {
+pub fn run(
+    scenario: &mut Scenario,
+    time: Duration,
+    seed: u64,
+    proxies: Option<Proxies>,
+) -> anyhow::Result<()> {
+    let is_compared = proxies.is_some();
     // For the pods as well, which are started from here.
     many_files()?;
     let (fates, mut plan, mut random) = (Fates::default(), Plan::of(seed), Random::new(seed));
-    let mut stage = Stage::build(scenario, &fates, plan.pods())?;
+    let mut stage = Stage::build(scenario, &fates, plan.pods(), proxies)?;
     let kinds = kinds(&stage, time / (QUESTIONS + 1))?;
     let count = kinds.len();
     let connections = Connections::open(stage.scenario.lab.netns("c1")?, kinds, &fates)?;
@@ -79,7 +87,7 @@ pub fn run(scenario: &mut Scenario, time: Duration, seed: u64) -> anyhow::Result
             "new pods had a new connection over {transport} after {middle:.0?}, {last:.0?} at most"
         );
     }
-    ensure!(seen.lost.is_empty(), "{}", told(&seen.lost, &stage.journal));
+    ensure!(is_compared || seen.lost.is_empty(), "{}", told(&seen.lost, &stage.journal));
     Ok(())
 }
 

@@ -21,7 +21,7 @@ use crate::sandbox::SCRATCH;
 use crate::scenario::MANIFESTS;
 
 /// The Services.
-const SERVICES: [&str; 2] = ["echo", "sticky"];
+pub const SERVICES: [&str; 2] = ["echo", "sticky"];
 /// Rooms on each node. All pods may be on the same two, and an address rests before it is used again.
 const ROOMS: u8 = 8;
 /// So long a pod may take to listen on a busy machine.

@@ -9,6 +9,7 @@ use anyhow::{Context, ensure};
 use super::fates::Fates;
 use super::plan::Change;
 use super::pods::{Pods, services};
+use super::proxy::Proxies;
 use crate::beside::rules;
 use crate::client::Transport;
 use crate::clock;
@@ -20,7 +21,7 @@ use crate::trial::{gather, other, rejoined};
 
 /// What a speaker knows of connections that are older than a change, it may forget after seconds, not
 /// after a quarter of an hour.
-const FLAGS: [&str; 2] = ["--drain-time", "10s"];
+const DRAIN: &str = "--drain-time=10s";
 /// How long a speaker may take to give its VIPs away.
 const LEAVING: Duration = Duration::from_secs(20);
 /// How long a pod serves on after it was told to end.
@@ -42,6 +43,7 @@ pub struct Stage<'a> {
     weights: BTreeMap<String, u32>,
     /// The node whose speaker does not run.
     away: Option<String>,
+    proxies: Option<Proxies>,
 }
 
 impl<'a> Stage<'a> {
@@ -50,7 +52,12 @@ impl<'a> Stage<'a> {
     /// # Errors
     ///
     /// What does not start, or not in time.
-    pub fn build(scenario: &'a mut Scenario, fates: &Fates, pods: u64) -> anyhow::Result<Self> {
+    pub fn build(
+        scenario: &'a mut Scenario,
+        fates: &Fates,
+        pods: u64,
+        proxies: Option<Proxies>,
+    ) -> anyhow::Result<Self> {
         let mut all = Pods::build(&mut scenario.lab, fates.clone())?;
         for _ in 0..pods {
             all.add()?;
@@ -59,7 +66,10 @@ impl<'a> Stage<'a> {
         for node in nodes() {
             rules::load(scenario.lab.netns(&node)?, rules::NOTHING_INVALID)?;
         }
-        scenario.start_all(&FLAGS)?;
+        for node in nodes() {
+            scenario.start(&node, &flags(&node, proxies.as_ref()))?;
+        }
+        scenario.all_have_sessions()?;
         for (name, text) in &MANIFESTS[1..3] {
             scenario.put_manifest(name, text)?;
         }
@@ -72,11 +82,26 @@ impl<'a> Stage<'a> {
             vips.chunks_mut(2).for_each(|pair| pair.sort_unstable());
             Ok((vips.len() == 4).then_some(vips))
         })?;
+        proxies.iter().try_for_each(|proxies| proxies.set_vips(&vips))?;
         let (journal, reached) = (Vec::new(), BTreeMap::new());
         let (fates, weights) = (fates.clone(), BTreeMap::new());
-        let mut stage =
-            Self { scenario, vips, journal, reached, pods: all, fates, weights, away: None };
+        let mut stage = Self {
+            scenario,
+            vips,
+            journal,
+            reached,
+            pods: all,
+            fates,
+            weights,
+            away: None,
+            proxies,
+        };
         stage.tell()?;
+        for vip in &stage.vips {
+            stage.scenario.wait("a pod answers", PATIENCE, |it| {
+                Ok(it.request("c1", *vip, Transport::Tcp).ok())
+            })?;
+        }
         Ok(stage)
     }
 
@@ -145,7 +170,7 @@ impl<'a> Stage<'a> {
         let name = self.pods.add()?;
         self.note(format!("{name} comes"));
         let begun = clock::now();
-        self.scenario.put_manifest(MANIFESTS[4].0, &self.pods.slices())?;
+        self.write_slices()?;
         for transport in [Transport::Tcp, Transport::Udp] {
             for vip in &self.vips[..2] {
                 let what = format!("a new connection to {vip} over {transport} reaches {name}");
@@ -191,20 +216,26 @@ impl<'a> Stage<'a> {
     fn start(&mut self) -> anyhow::Result<()> {
         let node = self.away.take().context("all speakers run")?;
         self.note(format!("the speaker on {node} starts"));
-        self.scenario.start(&node, &FLAGS)?;
+        self.scenario.start(&node, &flags(&node, self.proxies.as_ref()))?;
         rejoined(self.scenario, &other(&[&node])?, &node)
     }
 
     /// Writes down where the pods are, as Kubernetes does, and waits until every speaker knows.
     fn tell(&mut self) -> anyhow::Result<()> {
-        self.scenario.put_manifest(MANIFESTS[4].0, &self.pods.slices())?;
+        self.write_slices()?;
         self.settle()
+    }
+
+    fn write_slices(&self) -> anyhow::Result<()> {
+        let slices = self.pods.slices();
+        self.proxies.iter().try_for_each(|proxies| proxies.set_slices(&slices))?;
+        self.scenario.put_manifest(MANIFESTS[4].0, &slices)
     }
 
     /// Waits until every speaker that runs uses the pods that are ready, and all VIPs are announced. The
     /// pods of a node without a speaker may be used or not.
     fn settle(&mut self) -> anyhow::Result<()> {
-        let Self { scenario, vips, pods, away, .. } = self;
+        let Self { scenario, vips, pods, away, proxies, .. } = self;
         let is_away = |node: &Option<String>| away.is_some() && node == away;
         scenario.wait("every speaker knows the pods", PATIENCE, |scenario| {
             let mut announced = BTreeSet::new();
@@ -212,7 +243,7 @@ impl<'a> Stage<'a> {
                 let Ok(status) = scenario.status(&node) else { return Ok(None) };
                 for vip in vips.iter() {
                     let used = used(&status, *vip, is_away);
-                    if used != Some(pods.ready(*vip, away.as_deref())) {
+                    if proxies.is_none() && used != Some(pods.ready(*vip, away.as_deref())) {
                         return Ok(None);
                     }
                 }
@@ -231,6 +262,16 @@ impl<'a> Stage<'a> {
     fn note(&mut self, what: String) {
         self.journal.push((clock::now(), what));
     }
+}
+
+/// One node has XDP and two have tc, so that each asks both for connections.
+fn flags(node: &str, proxies: Option<&Proxies>) -> [&'static str; 2] {
+    let mode = match (proxies, node) {
+        (Some(_), _) => "--datapath=off",
+        (None, "n1") => "--datapath=native",
+        (None, _) => "--datapath=tc",
+    };
+    [DRAIN, mode]
 }
 
 /// The pods that get new connections to a VIP, but those on some nodes.

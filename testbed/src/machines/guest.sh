@@ -41,7 +41,7 @@ case $UPLINK in
     bond)
         modprobe bonding max_bonds=0
         ip link add bond0 type bond
-        echo active-backup >/sys/class/net/bond0/bonding/mode
+        echo "$BOND" >/sys/class/net/bond0/bonding/mode
         echo 100 >/sys/class/net/bond0/bonding/miimon
         for slave in eth0 eth1; do echo "+$slave" >/sys/class/net/bond0/bonding/slaves; done
         addresses bond0
@@ -52,6 +52,15 @@ case $UPLINK in
         ip link set eth0 up
         brctl addif br0 eth0
         addresses br0
+        ;;
+    macvlan)
+        modprobe macvlan
+        # The node's MAC is the macvlan's.
+        mac=$(cat /sys/class/net/eth0/address)
+        ip link set eth0 address "06${mac#??}"
+        ip link set eth0 up
+        /lab/ip link add mv0 link eth0 address "$mac" type macvlan mode bridge
+        addresses mv0
         ;;
     vlan)
         modprobe 8021q

@@ -171,7 +171,8 @@ fn write_archive(plan: &Plan, path: &Path) -> anyhow::Result<()> {
 fn settings(plan: &Plan) -> String {
     let uplink = match plan.hardware.uplink {
         Uplink::Card => "card",
-        Uplink::Bond => "bond",
+        Uplink::Bond(mode) => &format!("bond\nBOND={mode}"),
+        Uplink::Macvlan => "macvlan",
         Uplink::Bridge => "bridge",
         Uplink::Vlan => "vlan",
     };
@@ -224,7 +225,7 @@ fn arguments(plan: &Plan, archive: &Path, socket: &Path) -> Vec<String> {
 }
 
 /// The first card has the host's MAC.
-fn mac(host: Host, card: u8) -> MacAddr {
+pub fn mac(host: Host, card: u8) -> MacAddr {
     let mut mac = host.mac();
     mac.0[3] += card;
     mac

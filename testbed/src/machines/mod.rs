@@ -10,6 +10,7 @@ pub mod confined;
 mod machine;
 mod manifest;
 mod manifests;
+mod other_traffic;
 mod program;
 pub mod rows;
 pub mod seen;

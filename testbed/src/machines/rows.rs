@@ -34,6 +34,10 @@ pub struct Hardware {
     pub uplink: Uplink,
     /// What the speaker is confined by, beside its capabilities.
     pub profile: Profile,
+    /// The speaker's `--datapath`.
+    pub datapath: &'static str,
+    /// Whether it has a tunnel and one more card, for traffic that is not Herald's.
+    pub has_tunnel: bool,
 }
 
 /// What carries the node's addresses.
@@ -41,8 +45,10 @@ pub struct Hardware {
 pub enum Uplink {
     /// The card itself.
     Card,
-    /// An active-backup bond over two cards.
-    Bond,
+    /// A bond of this mode over two cards.
+    Bond(&'static str),
+    /// A macvlan on the card.
+    Macvlan,
     /// A bridge over the card.
     Bridge,
     /// A VLAN on the card.
@@ -63,6 +69,10 @@ pub enum Profile {
 pub enum Kernel {
     /// This machine's.
     Here,
+    /// Debian 11's.
+    Linux5_10,
+    /// That of Debian unstable.
+    Newest,
     /// Debian 12's.
     Linux6_1,
     /// Debian 13's, as Debian 12 has it too.
@@ -78,18 +88,38 @@ const VIRTIO: Hardware = Hardware {
     queues: 1,
     uplink: Uplink::Card,
     profile: Profile::Unconfined,
+    datapath: "auto",
+    has_tunnel: false,
 };
 
 /// All rows.
-pub const ROWS: [Row; 13] = [
+pub const ROWS: [Row; 23] = [
+    machine("5.10-virtio", Kernel::Linux5_10, VIRTIO),
+    machine("5.10-native", Kernel::Linux5_10, NATIVE),
     machine("6.1-virtio", Kernel::Linux6_1, VIRTIO),
-    machine("6.12-virtio", Kernel::Linux6_12, VIRTIO),
+    machine("6.1-native", Kernel::Linux6_1, NATIVE),
+    machine("6.1-bond-vxlan", Kernel::Linux6_1, Hardware { has_tunnel: true, ..BOND }),
+    machine("6.12-virtio", Kernel::Linux6_12, Hardware { has_tunnel: true, ..VIRTIO }),
+    machine("6.12-native", Kernel::Linux6_12, Hardware { has_tunnel: true, ..NATIVE }),
     machine("6.12-virtio-queues", Kernel::Linux6_12, Hardware { queues: 4, ..VIRTIO }),
     machine("6.12-e1000e", Kernel::Linux6_12, Hardware { card: "e1000e", ..VIRTIO }),
-    machine("6.12-vmxnet3", Kernel::Linux6_12, Hardware { card: "vmxnet3", ..VIRTIO }),
-    machine("6.12-bond", Kernel::Linux6_12, Hardware { uplink: Uplink::Bond, ..VIRTIO }),
+    machine("6.12-vmxnet3", Kernel::Linux6_12, Hardware { card: "vmxnet3", ..NATIVE }),
+    machine("6.12-bond", Kernel::Linux6_12, BOND),
+    machine(
+        "6.12-bond-alb",
+        Kernel::Linux6_12,
+        Hardware { uplink: Uplink::Bond("balance-alb"), ..VIRTIO },
+    ),
+    machine(
+        "6.12-bond-lacp",
+        Kernel::Linux6_12,
+        Hardware { uplink: Uplink::Bond("802.3ad"), card: "e1000e", ..VIRTIO },
+    ),
     machine("6.12-bridge", Kernel::Linux6_12, Hardware { uplink: Uplink::Bridge, ..VIRTIO }),
     machine("6.12-vlan", Kernel::Linux6_12, Hardware { uplink: Uplink::Vlan, ..VIRTIO }),
+    machine("6.12-macvlan", Kernel::Linux6_12, Hardware { uplink: Uplink::Macvlan, ..VIRTIO }),
+    machine("sid-virtio", Kernel::Newest, VIRTIO),
+    machine("sid-native", Kernel::Newest, NATIVE),
     Row { name: "container", kernel: Kernel::Here, node: Node::Container },
     machine("6.1-apparmor", Kernel::Linux6_1, CONFINED),
     machine("6.12-apparmor", Kernel::Linux6_12, CONFINED),
@@ -97,6 +127,8 @@ pub const ROWS: [Row; 13] = [
     machine("6.12-arm64-16k", Kernel::Arm64Pages16k, VIRTIO),
 ];
 
+const NATIVE: Hardware = Hardware { datapath: "prefer-native", ..VIRTIO };
+const BOND: Hardware = Hardware { uplink: Uplink::Bond("active-backup"), ..VIRTIO };
 const CONFINED: Hardware = Hardware { profile: Profile::Pod, ..VIRTIO };
 
 const fn machine(name: &'static str, kernel: Kernel, hardware: Hardware) -> Row {
@@ -110,7 +142,8 @@ impl Row {
         let card = hardware.card.trim_end_matches("-pci").replace("virtio-net", "virtio_net");
         let uplink = match hardware.uplink {
             Uplink::Card => "",
-            Uplink::Bond => ", bond0",
+            Uplink::Bond(mode) => &format!(", bond {mode}"),
+            Uplink::Macvlan => ", macvlan",
             Uplink::Bridge => ", br0",
             Uplink::Vlan => ", VLAN",
         };
@@ -122,7 +155,8 @@ impl Row {
             Profile::Unconfined => "",
             Profile::Pod => ", AppArmor",
         };
-        format!("{card}{queues}{uplink}{profile}")
+        let tunnel = if hardware.has_tunnel { ", VXLAN" } else { "" };
+        format!("{card}{queues}{uplink}{tunnel}{profile}")
     }
 }
 
@@ -131,6 +165,8 @@ impl Kernel {
     pub fn fetched_as(self) -> Option<&'static str> {
         match self {
             Self::Here => None,
+            Self::Linux5_10 => Some("5.10"),
+            Self::Newest => Some("sid"),
             Self::Linux6_1 => Some("6.1"),
             Self::Linux6_12 => Some("6.12"),
             Self::Arm64 => Some("6.12-arm64"),
@@ -153,7 +189,7 @@ impl fmt::Display for Kernel {
 impl Hardware {
     /// How many cards there are.
     pub fn cards(&self) -> u8 {
-        if self.uplink == Uplink::Bond { 2 } else { 1 }
+        1 + u8::from(matches!(self.uplink, Uplink::Bond(_))) + u8::from(self.has_tunnel)
     }
 
     /// The kernel's driver of the card.
@@ -204,9 +240,9 @@ mod tests {
         assert_eq!(selected(&[]).unwrap().len(), ROWS.len());
         assert_eq!(
             selected(&["container", "6.1-*"]).unwrap(),
-            ["6.1-virtio", "container", "6.1-apparmor"]
+            ["6.1-virtio", "6.1-native", "6.1-bond-vxlan", "container", "6.1-apparmor"]
         );
-        assert_eq!(selected(&["*bond*"]).unwrap(), ["6.12-bond"]);
+        assert_eq!(selected(&["*bond-a*"]).unwrap(), ["6.12-bond-alb"]);
         assert!(selected(&["6.1"]).is_err_and(|error| error.contains("6.1-virtio")));
     }
 
@@ -224,7 +260,7 @@ mod tests {
         let shown = |name: &str| ROWS.iter().find(|row| row.name == name).unwrap().card();
         assert_eq!(shown("6.1-virtio"), "virtio_net");
         assert_eq!(shown("6.12-virtio-queues"), "virtio_net, 4 queues");
-        assert_eq!(shown("6.12-bond"), "virtio_net, bond0");
+        assert_eq!(shown("6.12-bond"), "virtio_net, bond active-backup");
         assert_eq!(shown("6.12-apparmor"), "virtio_net, AppArmor");
         assert_eq!(shown("container"), "veth (container)");
     }

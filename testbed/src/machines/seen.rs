@@ -6,12 +6,14 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use herald_announcer::MacAddr;
 use serde::Serialize;
 
 use super::stage::{NODES, Stage};
+use super::{machine, other_traffic};
 use crate::client::{self, Transport};
 use crate::clock;
-use crate::lab::addresses::{CLIENTS, client_address, host, node_of};
+use crate::lab::addresses::{CLIENTS, client_address, host};
 use crate::probe::Probe;
 use crate::resolve::who_has_beside;
 use crate::scenario::service;
@@ -46,6 +48,8 @@ pub struct Seen {
     pub bulk: Count,
     /// Without service when the holder was cut off; none if it did not come back or was not tried.
     pub outage_ms: Option<u64>,
+    /// The speed of traffic that is not for a Service, over that of a node without Herald, by where it goes.
+    pub other_traffic: BTreeMap<&'static str, f64>,
     /// What was not as it should be, in sentences.
     pub failures: Vec<String>,
 }
@@ -53,7 +57,7 @@ pub struct Seen {
 /// How a speaker says that it carries traffic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Claim {
-    /// `native`, `generic` or `off`.
+    /// `native`, `tc` or `off`.
     pub mode: String,
     /// Why not better.
     pub reason: Option<String>,
@@ -111,6 +115,21 @@ pub fn look(stage: &mut Stage, say: &mut dyn FnMut(&str)) -> anyhow::Result<Seen
             Err(error) => seen.failures.push(format!("after {holder} was cut off: {error:#}")),
         }
     }
+    if stage.hardware.is_some_and(|hardware| hardware.has_tunnel) {
+        say("sending other traffic");
+        stage.set_ports(holder, "forwarding")?;
+        seen.other_traffic = other_traffic::measure(stage)?;
+    }
+    if stage.hardware.is_some() {
+        for node in NODES {
+            let log = stage.run(node, "dmesg")?;
+            let is_complaint =
+                |line: &&str| line.contains("csum failure") || line.contains("WARNING: CPU");
+            seen.failures.extend(
+                log.lines().find(is_complaint).map(|line| format!("the kernel of {node}: {line}")),
+            );
+        }
+    }
     Ok(seen)
 }
 
@@ -149,7 +168,7 @@ impl Seen {
         let own = if vip.is_ipv4() { own.v4().into() } else { own.v6().into() };
         for _ in 0..QUESTIONS {
             let answers = match who_has_beside(&stage.lab, vip, own) {
-                Ok(answers) => answers.into_iter().map(|mac| node_of(mac).unwrap_or("?")).collect(),
+                Ok(answers) => answers.into_iter().map(|mac| node_with(mac)).collect(),
                 Err(_) => vec!["nobody, not even for the holder's own address"],
             };
             let is_right = answers == [holder];
@@ -219,6 +238,14 @@ impl Seen {
             self.failures.push(sentence);
         }
     }
+}
+
+/// Whose card has a MAC: a bond may answer with that of either port.
+fn node_with(mac: MacAddr) -> &'static str {
+    let has = |node: &&str| {
+        host(node).is_some_and(|host| (0..2).any(|card| machine::mac(host, card) == mac))
+    };
+    NODES.into_iter().find(has).unwrap_or("?")
 }
 
 /// Cuts the holder off and returns how long a client had no service, on a flow whose pod survives.

@@ -47,7 +47,7 @@ pub struct Stage {
     herald: PathBuf,
     machines: BTreeMap<&'static str, Machine>,
     speakers: BTreeMap<&'static str, Process>,
-    hardware: Option<Hardware>,
+    pub(super) hardware: Option<Hardware>,
 }
 
 impl Stage {
@@ -192,10 +192,22 @@ impl Stage {
     ///
     /// If there is no such node.
     pub fn cut(&self, name: &str) -> anyhow::Result<()> {
+        self.set_ports(name, "disabled")
+    }
+
+    /// Runs a line in a machine's shell, and returns what it printed.
+    pub(super) fn run(&mut self, name: &str, line: &str) -> anyhow::Result<String> {
+        let (is_done, said) = self.machines.get_mut(name).context("no such machine")?.run(line)?;
+        ensure!(is_done, "{name}: {line}: {said}");
+        Ok(said)
+    }
+
+    /// Gives a node's ports at the bridge a state.
+    pub(super) fn set_ports(&self, name: &str, state: &str) -> anyhow::Result<()> {
         let cards = self.hardware.map_or(1, |hardware| hardware.cards());
         for card in 0..cards {
             let port = machine::port(place(name)?, card);
-            netns::quietly("bridge", &["link", "set", "dev", &port, "state", "disabled"])?;
+            netns::quietly("bridge", &["link", "set", "dev", &port, "state", state])?;
         }
         Ok(())
     }
@@ -237,6 +249,10 @@ fn files(kernel: Kernel, parts: &Parts) -> anyhow::Result<Vec<(String, Vec<u8>)>
     for name in ["herald", "herald-lab"] {
         files.extend(program::files(&path(name)?)?);
     }
+    if !kernel.is_arm64() {
+        // That of busybox makes neither tunnels nor macvlans.
+        files.extend(program::files(Path::new("/sbin/ip"))?);
+    }
     files.extend(
         manifests::all().map(|(name, text)| (format!("{SOURCE}/{name}"), text.into_bytes())),
     );
@@ -255,8 +271,9 @@ fn speaker_line(name: &str, hardware: Hardware, container: &Container) -> String
     };
     format!(
         "PINS={pins} speaker herald-lab confined {profile}--capabilities={} -- \
-         herald speaker --node-name={name} --source={SOURCE} {PROFILE} {DRAIN} {}",
+         herald speaker --node-name={name} --source={SOURCE} {PROFILE} {DRAIN} --datapath={} {}",
         capabilities.join(","),
+        hardware.datapath,
         flags.join(" "),
     )
 }

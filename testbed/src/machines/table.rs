@@ -40,6 +40,9 @@ pub fn of(rows: &[Finished]) -> String {
         text.push('\n');
     }
     for row in rows {
+        for (way, share) in &row.seen.other_traffic {
+            let _ = write!(text, "\n{}: {way}: {share:.2} x the speed without Herald", row.name);
+        }
         for failure in &row.seen.failures {
             // Writing to a String does not fail.
             let _ = write!(text, "\n{}: {failure}", row.name);

@@ -1,6 +1,6 @@
 //! Nodes that are containers on one host, as in kind and k3d: their interface is a veth that nobody
-//! has prepared for native XDP, and frames between them have unfinished checksums. Herald takes
-//! generic XDP there, says why, and everything is answered.
+//! has prepared for native XDP, and frames between them have unfinished checksums. Everything
+//! is answered.
 
 use herald_testbed::beside::serving;
 use herald_testbed::client::{Transport, download, upload};
@@ -11,15 +11,13 @@ use herald_testbed::scenario::service;
 const BULK: usize = 4 << 20;
 
 #[test]
-fn nodes_in_containers_serve_by_generic_xdp() -> anyhow::Result<()> {
+fn nodes_in_containers_serve_at_tc() -> anyhow::Result<()> {
     in_lab(|scenario| {
         scenario.lab.leave_ports_unprepared()?;
-        scenario.start_all(&["--datapath", "auto"])?;
+        scenario.start_all(&[])?;
         for node in nodes() {
             for row in scenario.status(&node)?.datapath {
-                let reason = row.reason.unwrap_or_default();
-                assert_eq!(row.mode, "generic", "{reason}");
-                assert_eq!(reason, "a veth can lose what native XDP sends");
+                assert_eq!((&*row.mode, row.reason), ("tc", None));
             }
         }
         scenario.put_all_manifests()?;

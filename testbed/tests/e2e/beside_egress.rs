@@ -59,7 +59,7 @@ fn filters_that_come_later_or_go_take_no_reply_from_us() -> anyhow::Result<()> {
         }
         for node in nodes() {
             let datapath = scenario.status(&node)?.datapath;
-            assert!(datapath.iter().all(|it| it.mode == "native"), "{datapath:?}");
+            assert!(datapath.iter().all(|it| it.mode == "tc"), "{datapath:?}");
         }
         Ok(())
     })

@@ -18,6 +18,7 @@ const LIMIT: u64 = 30;
 fn an_interface_that_returns_is_served_again_and_better_when_its_mtu_allows() -> anyhow::Result<()>
 {
     in_lab(|scenario| {
+        scenario.prefer_native();
         scenario.start_all(&[])?;
         scenario.put_all_manifests()?;
         let vip = scenario.served()?[0].0;
@@ -33,7 +34,7 @@ fn an_interface_that_returns_is_served_again_and_better_when_its_mtu_allows() ->
         })?;
 
         interface::put_back(&scenario.lab, NODE, 9000)?;
-        let large = interface::served_by(scenario, NODE, "generic")?;
+        let large = interface::served_by(scenario, NODE, "tc")?;
         let reason = large.reason.context("no reason for not being native")?;
         assert!(reason.contains("cannot attach herald_xdp to eth0"), "{reason}");
         taken(scenario, vip)?;

@@ -56,7 +56,7 @@ fn boots_both_ways(cluster: &mut Cluster) -> anyhow::Result<()> {
     takes_images(cluster, NODE)?;
     all_nodes_serve(cluster)?;
     let modes: Vec<_> = cluster.nodes.iter().map(|node| mode(node).map(|it| it.0)).collect();
-    assert_eq!(modes, vec![Some("generic".to_owned()); 3]);
+    assert_eq!(modes, vec![Some("tc".to_owned()); 3]);
     Ok(())
 }
 
@@ -65,7 +65,7 @@ fn boots_both_ways(cluster: &mut Cluster) -> anyhow::Result<()> {
 #[test]
 fn cilium_finds_the_interface_free_when_it_uses_xdp() -> anyhow::Result<()> {
     in_cilium(&[], |cluster| {
-        install(cluster, &["election=raft"])?;
+        install(cluster, &["election=raft", "datapath=prefer-native"])?;
         all_nodes_serve(cluster)?;
         let native = ["loadBalancer.acceleration=native".to_owned()];
         reboot_with_herald_first(
@@ -78,7 +78,7 @@ fn cilium_finds_the_interface_free_when_it_uses_xdp() -> anyhow::Result<()> {
             cluster.wait(&format!("{node}'s interface is free"), LIMIT, |cluster| {
                 let is_left = mode(&node).is_some_and(|(mode, _)| mode == "off");
                 let program = interface::program(&cluster.lab, &node)?;
-                Ok((is_left && (program.is_empty() || program.contains("cil_"))).then_some(()))
+                Ok((is_left && !program.contains("herald")).then_some(()))
             })?;
         }
         set_options(&cluster.plane, &[])?;

@@ -29,6 +29,7 @@ use self::manifests::{
 #[test]
 fn a_user_of_metallb_is_served_and_keeps_the_addresses() -> anyhow::Result<()> {
     e2e::in_cluster("manifests", |cluster| {
+        cluster.speakers.datapath = "prefer-native";
         for (node, host) in [("n1", 11), ("n2", 12), ("n3", 13), ("c1", 100)] {
             let address = format!("addr add 172.18.0.{host}/16 dev eth0\n");
             cluster.lab.netns(node)?.ip(&address)?;
@@ -134,6 +135,7 @@ fn a_user_of_metallb_is_served_and_keeps_the_addresses() -> anyhow::Result<()> {
 #[test]
 fn a_user_of_cilium_is_served_also_when_the_holder_or_the_api_server_dies() -> anyhow::Result<()> {
     e2e::in_cluster("manifests", |cluster| {
+        cluster.speakers.datapath = "prefer-native";
         for (node, host) in [("n1", 11), ("n2", 12), ("n3", 13), ("c1", 100)] {
             let address = format!("addr add 192.168.68.{host}/24 dev eth0\n");
             cluster.lab.netns(node)?.ip(&address)?;

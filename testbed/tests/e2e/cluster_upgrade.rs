@@ -1,6 +1,7 @@
 //! Herald is upgraded from the release before, node by node as a DaemonSet does it, and back again,
 //! with raft and with Leases: no request is lost, no connection ends, and each VIP has one voice at
-//! every bridge port.
+//! every bridge port. The release before has native XDP in one test and generic XDP in the other; this one
+//! has its default.
 //!
 //! The release is built once by `testbed/lib/release-before.sh`.
 
@@ -10,6 +11,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use herald_testbed::beside::interface;
 use herald_testbed::client::Transport;
 use herald_testbed::clock;
 use herald_testbed::cluster::objects::{ECHO, POOL};
@@ -23,6 +25,8 @@ use herald_testbed::scenario::service;
 
 /// How often each client asks.
 const PACE: Duration = Duration::from_millis(20);
+/// Long flows of each kind: enough for pods on all nodes.
+const FLOWS: u16 = 6;
 /// The longest wait for anything that a busy machine may make slow.
 const LIMIT: Duration = Duration::from_secs(90);
 /// For so long nothing is changed between two nodes.
@@ -31,28 +35,32 @@ const REST: Duration = Duration::from_secs(1);
 #[test]
 fn upgrades_and_back_with_raft() -> anyhow::Result<()> {
     // With longer times than usual: a busy machine must not cost a node its session.
-    upgrade_and_back(&["--election", "raft", "--profile", "calm"])
+    upgrade_and_back(&["--election", "raft", "--profile", "calm"], "prefer-native")
 }
 
 #[test]
 fn upgrades_and_back_with_leases() -> anyhow::Result<()> {
-    upgrade_and_back(&["--election", "lease"])
+    upgrade_and_back(&["--election", "lease"], "auto")
 }
 
-fn upgrade_and_back(flags: &[&str]) -> anyhow::Result<()> {
+fn upgrade_and_back(flags: &[&str], datapath: &'static str) -> anyhow::Result<()> {
     let before = release_before()?;
     in_cluster("manifests", |cluster| {
         let now = std::mem::replace(cluster.speakers.release(), before.clone());
+        cluster.speakers.datapath = datapath;
         cluster.start(flags)?;
         cluster.apply(POOL)?;
         cluster.apply(ECHO)?;
         let vips: Vec<IpAddr> = cluster.announced(2, LIMIT)?.into_keys().collect();
         let judge = Judge::begin(&cluster.lab, &vips, PACE)?;
         let clients = Clients::start(cluster, &vips)?;
-        for release in [now, before] {
+        for (release, datapath, has_xdp) in [(now, "auto", false), (before, datapath, true)] {
+            cluster.speakers.datapath = datapath;
             for node in cluster.nodes.clone() {
                 *cluster.speakers.release() = release.clone();
                 replace(cluster, &node, flags, vips.len())?;
+                let programs = interface::program(&cluster.lab, &node)?;
+                assert_eq!(programs.contains("xdp"), has_xdp, "{node}: {programs}");
                 println!("{node} runs {:?}", version(cluster, &node)?);
             }
         }
@@ -91,8 +99,8 @@ fn version(cluster: &Cluster, node: &str) -> anyhow::Result<String> {
     Ok(started.context("it has not started")?.to_owned())
 }
 
-/// Three clients of each VIP: one sends datagrams over one flow, one has a connection that lives all
-/// the time, and one makes a new connection for each request.
+/// The clients of each VIP: flows of datagrams and connections that live all the time, and a new connection for each
+/// request.
 struct Clients {
     datagrams: Vec<Probe>,
     requests: Vec<Requests>,
@@ -101,14 +109,20 @@ struct Clients {
 impl Clients {
     fn start(cluster: &Cluster, vips: &[IpAddr]) -> anyhow::Result<Self> {
         let (mut datagrams, mut requests) = (Vec::new(), Vec::new());
-        for (vip, port) in vips.iter().zip(41_000..) {
+        for (vip, port) in vips.iter().zip([21_000, 22_000]) {
             let near = cluster.lab.netns("c1")?;
-            datagrams.push(Probe::paced(near, service(*vip, Transport::Udp), port, PACE)?);
-            let server = service(*vip, Transport::Tcp);
-            for (client, connections) in [("c1", Connections::One), ("c2", Connections::Each)] {
-                let client = cluster.lab.netns(client)?;
-                requests.push(Requests::start(client, server, connections, PACE));
+            for port in port..port + FLOWS {
+                datagrams.push(Probe::paced(near, service(*vip, Transport::Udp), port, PACE)?);
+                let server = service(*vip, Transport::Tcp);
+                requests.push(Requests::start(near, server, Connections::One, PACE));
             }
+            let server = service(*vip, Transport::Tcp);
+            requests.push(Requests::start(
+                cluster.lab.netns("c2")?,
+                server,
+                Connections::Each,
+                PACE,
+            ));
         }
         Ok(Self { datagrams, requests })
     }

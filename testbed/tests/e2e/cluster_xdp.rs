@@ -21,6 +21,7 @@ fn cilium_finds_the_interface_free_whenever_it_wants_it() -> anyhow::Result<()> 
     in_cluster("manifests/raft", |cluster| {
         cluster.kubectl(&["create", "-k", DEFINITIONS])?;
         set_acceleration(cluster, "disabled")?;
+        cluster.speakers.datapath = "prefer-native";
         cluster.change(Change::Start)?;
         all_are(cluster, "native")?;
         boots_before_cilium(cluster)?;

@@ -50,7 +50,7 @@ fn loses_nothing_of_others(
     scenario.speaker(&node)?.terminate(Duration::from_secs(20))?;
     scenario.forget(&node);
     let (is_done, told) = detach(scenario, &node)?;
-    assert!(is_done && told.contains("eth0: xdp-native detached"), "{told}");
+    assert!(is_done && told.contains("eth0: ingress detached"), "{told}");
     goes_on(scenario, "after its programs were taken off")?;
     scenario.start(&node, &[])?;
     scenario.all_have_sessions()?;
@@ -95,7 +95,7 @@ fn a_node_without_a_speaker_is_freed_of_its_programs_and_others_carry_on() -> an
         let (is_done, told) = detach(scenario, &holder)?;
         let lines: Vec<_> = told.lines().collect();
         assert!(is_done && lines.len() == 3, "{told}");
-        assert_eq!(lines[..2], ["eth0: xdp-native detached", "eth0: egress detached"]);
+        assert_eq!(lines[..2], ["eth0: ingress detached", "eth0: egress detached"]);
         assert!(lines[2].contains(" maps and programs removed from "), "{told}");
         assert_eq!(interface::program(&scenario.lab, &holder)?, "");
         assert_eq!(pinned(&holder)?, BTreeSet::new());

@@ -92,7 +92,7 @@ fn a_kernel_that_answers_for_ipvs_is_named() -> anyhow::Result<()> {
         scenario.command("n1", &["move", &vip.to_string(), "n2"])?;
         let (_, text) = diagnose(scenario, &[&vip.to_string()])?;
         assert!(!text.contains("strict_arp_missing"), "{text}");
-        assert!(text.contains("eth0 carries no traffic with XDP (asked_for)"), "{text}");
+        assert!(text.contains("eth0 runs no programs (asked_for)"), "{text}");
         // A bridge stands in for the dummy device, which this kernel may lack.
         scenario.lab.netns("n1")?.ip("link add kube-ipvs0 type bridge\n")?;
         let (code, text) = diagnose(scenario, &[&vip.to_string()])?;

@@ -20,7 +20,7 @@ fn a_vip_is_answered_for_on_the_interface_of_its_policy_alone() -> anyhow::Resul
     in_lab(|scenario| {
         scenario.lab.add_backbone()?;
         scenario.lab.join_backbone()?;
-        let modes = "prefer-native,eth1=generic";
+        let modes = "prefer-native,eth1=tc";
         scenario.start_all(&["--interface=eth0", "--interface=eth1", "--datapath", modes])?;
         scenario.put_all_manifests()?;
         advertise_on(scenario, "eth0")?;
@@ -28,7 +28,7 @@ fn a_vip_is_answered_for_on_the_interface_of_its_policy_alone() -> anyhow::Resul
             let host = host(&holder).context("not of the lab")?;
             let rows = scenario.status(&holder)?.datapath;
             let modes: Vec<_> = rows.iter().map(|row| (&*row.interface, &*row.mode)).collect();
-            assert_eq!(modes, [("eth0", "native"), ("eth1", "generic")]);
+            assert_eq!(modes, [("eth0", "native"), ("eth1", "tc")]);
             assert_eq!(rows[1].cause.as_deref(), Some("asked_for"));
             let lan = |scenario: &Scenario| who_has(&scenario.lab, vip);
             let backbone =

@@ -13,7 +13,8 @@ use herald_testbed::sandbox;
 
 #[test]
 fn serves_on_the_kernel_of_debian_12() -> anyhow::Result<()> {
-    holds("6.1-virtio")
+    // It loads the programs of both modes.
+    holds("6.1-native")
 }
 
 #[test]

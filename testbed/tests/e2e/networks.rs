@@ -61,8 +61,7 @@ fn from_each_of_two_served_networks_pods_on_all_nodes_are_reached() -> anyhow::R
     in_lab(|scenario| {
         scenario.lab.add_backbone()?;
         scenario.lab.join_backbone()?;
-        // Checksums are left to the other end there, which native XDP on a veth does not carry.
-        let flags = ["--interface", "eth0", "--interface", "eth1", "--datapath", "generic"];
+        let flags = ["--interface", "eth0", "--interface", "eth1"];
         scenario.start_all(&flags)?;
         let vips: [IpAddr; 2] = ["192.168.1.240".parse()?, "10.8.0.240".parse()?];
         let pool = MANIFESTS[1].1.replace("  addresses:\n", "  addresses:\n    - 10.8.0.240/32\n");

@@ -3,18 +3,21 @@
 //! test packets through it, status says what gets lost, and the interface gets a mode that works.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::net::IpAddr;
 
+use anyhow::{Context, ensure};
 use herald_testbed::client::Transport;
 use herald_testbed::e2e::in_lab;
 use herald_testbed::lab::addresses::nodes;
 use herald_testbed::resolve::who_has;
-use herald_testbed::scenario::Scenario;
+use herald_testbed::scenario::{Scenario, log};
 use herald_testbed::status::PathTest;
 
 #[test]
 fn a_mode_whose_answers_get_lost_is_given_up() -> anyhow::Result<()> {
     in_lab(|scenario| {
+        scenario.prefer_native();
         scenario.start_all(&[])?;
         scenario.put_all_manifests()?;
         for (vip, _) in scenario.served()? {
@@ -43,7 +46,7 @@ fn a_mode_whose_answers_get_lost_is_given_up() -> anyhow::Result<()> {
             }
         }
         let modes = modes(scenario)?;
-        assert!(modes.iter().any(|mode| mode == "generic"), "{modes:?}");
+        assert!(modes.iter().any(|mode| mode == "tc"), "{modes:?}");
         assert!(!modes.iter().any(|mode| mode == "off"), "{modes:?}");
         Ok(())
     })
@@ -51,8 +54,9 @@ fn a_mode_whose_answers_get_lost_is_given_up() -> anyhow::Result<()> {
 
 /// Here ARP is answered all the while, so only test packets show the fault. They need no VIP.
 #[test]
-fn a_mode_that_loses_only_forwarded_packets_is_given_up() -> anyhow::Result<()> {
+fn a_mode_that_loses_only_forwarded_packets_is_given_up_and_tried_again() -> anyhow::Result<()> {
     in_lab(|scenario| {
+        scenario.prefer_native();
         scenario.start_all(&[])?;
         scenario.wait("all nodes are tested before there is a VIP", 30, are_tested)?;
         assert_eq!(modes(scenario)?, ["native"; 3]);
@@ -71,8 +75,8 @@ fn a_mode_that_loses_only_forwarded_packets_is_given_up() -> anyhow::Result<()> 
         };
         assert!(is_any_lost(scenario), "native XDP loses nothing here");
         scenario.wait("all interfaces have a mode that works", 90, |scenario| {
-            let is_generic = modes(scenario)?.iter().all(|mode| mode == "generic");
-            if is_generic { are_tested(scenario) } else { Ok(None) }
+            let is_tc = modes(scenario)?.iter().all(|mode| mode == "tc");
+            if is_tc { are_tested(scenario) } else { Ok(None) }
         })?;
         for node in nodes() {
             for row in scenario.status(&node)?.datapath {
@@ -86,7 +90,7 @@ fn a_mode_that_loses_only_forwarded_packets_is_given_up() -> anyhow::Result<()> 
                 }
             }
         }
-        Ok(())
+        try_native_again(scenario)
     })
 }
 
@@ -110,4 +114,39 @@ fn modes(scenario: &Scenario) -> anyhow::Result<Vec<String>> {
         modes.extend(scenario.status(&node)?.datapath.into_iter().map(|row| row.mode));
     }
     Ok(modes)
+}
+
+/// `herald retry-native` after the fault is mended: the nodes do it one after another, each without VIPs.
+fn try_native_again(scenario: &mut Scenario) -> anyhow::Result<()> {
+    scenario.lab.mend_native_forwarding()?;
+    let before = scenario.served()?;
+    let said = together(scenario)?;
+    for (node, (is_done, said)) in nodes().zip(said) {
+        ensure!(is_done && said.contains("eth0: native"), "{node}: {said}");
+    }
+    for (vip, holder) in before {
+        let log = fs::read_to_string(log(&holder))?;
+        let given = log.find(&format!("no longer announcing a VIP vip={vip}"));
+        let attached = log.rfind("mode=\"native\"");
+        ensure!(given.is_some() && given < attached, "{holder} had {vip} all the while: {log}");
+        for _ in 0..20 {
+            scenario.request("c1", vip, Transport::Tcp)?;
+        }
+    }
+    let (is_done, said) = scenario.command("n1", &["retry-native"])?;
+    ensure!(!is_done && said.contains("already_native"), "{said}");
+    Ok(())
+}
+
+/// All nodes are asked at once.
+fn together(scenario: &Scenario) -> anyhow::Result<Vec<(bool, String)>> {
+    let names: Vec<String> = nodes().collect();
+    std::thread::scope(|scope| {
+        let ask = |node| scope.spawn(move || scenario.command(node, &["retry-native", "eth0"]));
+        let asked: Vec<_> = names.iter().map(|node| ask(node)).collect();
+        let answer = |thread: std::thread::ScopedJoinHandle<'_, anyhow::Result<_>>| {
+            thread.join().ok().context("a command crashed")?
+        };
+        asked.into_iter().map(answer).collect()
+    })
 }

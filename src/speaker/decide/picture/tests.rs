@@ -41,7 +41,7 @@ fn pictured_among(observed: &Observed, facts: &BTreeMap<NodeName, Facts>) -> Pic
         view: &view.into(),
         links: &links(1),
         gateways: &BTreeSet::new(),
-        interfaces: &BTreeMap::from([("eth0".to_owned(), Forwarding::Xdp)]),
+        interfaces: &BTreeMap::from([("eth0".to_owned(), Forwarding::Programs)]),
         address_checks: &BTreeMap::new(),
         liveness: &BTreeMap::new(),
         paths: &PathKnowledge::default(),

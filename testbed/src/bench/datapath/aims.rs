@@ -21,6 +21,8 @@ enum Aim {
     Most(&'static str, f64, &'static str),
     /// Herald's value over the rival's in the same case, at least this.
     Times(&'static str, Program, f64),
+    /// The value at tc is at least [`NEARLY_ALL`] of the kernel's alone.
+    Unslowed(&'static str),
     /// The greatest of some of Herald's values over the least, at most this.
     Flat(&'static [&'static str], f64),
     /// The same of what Herald costs next to XDP_TX in the same turns: the cases are minutes apart,
@@ -30,7 +32,9 @@ enum Aim {
     Over(&'static str, &'static str, f64),
 }
 
-use Aim::{Flat, FlatToXdpTx, Most, Over, Times};
+use Aim::{Flat, FlatToXdpTx, Most, Over, Times, Unslowed};
+
+const NEARLY_ALL: f64 = 0.95;
 
 const AIMS: &[(&str, Aim)] = &[
     ("holder, TCP over IPv4, 4k flows", Most("holder_tcp4_hit_4k", 55.0, "ns")),
@@ -48,7 +52,11 @@ const AIMS: &[(&str, Aim)] = &[
     ("pod's node, DNAT, 64k flows", Most("node_dnat_tcp4_64k", 200.0, "ns")),
     ("pod's node, reply, 64k flows", Most("egress_restore_tcp4_64k", 200.0, "ns")),
     ("live, holder, to nft", Times("live_holder", Program::Nft, 4.5)),
-    ("live, both hops, to nft", Times("live_both_hops", Program::Nft, 2.0)),
+    ("live, both hops, to nft", Times("live_both_hops", Program::Nft, 2.5)),
+    ("bulk at tc, into the node", Unslowed("live_bulk_node")),
+    ("bulk at tc, through VXLAN to a pod", Unslowed("live_bulk_vxlan")),
+    ("bulk at tc, through a VIP, one hop", Unslowed("live_bulk_one_hop")),
+    ("bulk at tc, through a VIP, two hops", Unslowed("live_bulk_two_hops")),
     ("live, new flows, 1k services, to nft", Times("live_new_flows_1k", Program::Nft, 5.0)),
     (
         "live, new flows, 1k services, to iptables",
@@ -77,15 +85,18 @@ pub fn judge(rows: &[Row]) -> Vec<Judged> {
     let own = |case: &str| value(case, Program::Herald);
     let ratio = |case: &str| row(case, Program::Herald)?.ratio_to_xdp_tx;
     let at_most = |value: f64, bound: f64| (number(value), format!("<= {bound}"), value <= bound);
+    let at_least = |times: f64, bound: f64| {
+        (format!("{} x", number(times)), format!(">= {bound} x"), times >= bound)
+    };
     let one = |(what, aim): &(&'static str, Aim)| {
         let (measured, aim, is_met) = match aim {
             Most(case, bound, unit) => {
                 let (measured, aim, is_met) = at_most(own(case)?, *bound);
                 (format!("{measured} {unit}"), format!("{aim} {unit}"), is_met)
             }
-            Times(case, rival, bound) => {
-                let times = own(case)? / value(case, *rival)?;
-                (format!("{} x", number(times)), format!(">= {bound} x"), times >= *bound)
+            Times(case, rival, bound) => at_least(own(case)? / value(case, *rival)?, *bound),
+            Unslowed(case) => {
+                at_least(value(case, Program::HeraldTc)? / value(case, Program::Plain)?, NEARLY_ALL)
             }
             Flat(cases, bound) => at_most(spread(cases, own)?, *bound),
             FlatToXdpTx(cases, bound) => at_most(spread(cases, ratio)?, *bound),

@@ -120,7 +120,7 @@ impl Speaker {
             view: view(&vips, is_allocator).into(),
             links: links()?,
             gateways: BTreeSet::new(),
-            interfaces: BTreeMap::from([(INTERFACE.to_owned(), Forwarding::Xdp)]),
+            interfaces: BTreeMap::from([(INTERFACE.to_owned(), Forwarding::Programs)]),
             address_checks: vips.into_iter().map(|vip| (vip, AddressCheck::Clear)).collect(),
             liveness: BTreeMap::new(),
             allocator: allocator::Config::default(),

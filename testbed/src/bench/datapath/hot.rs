@@ -15,7 +15,7 @@ use herald_ebpf::common::{
     FlowKey, FragmentKey, PIN_FORMAT, Remembered, ReverseKey, ReverseKey4, ReverseValue,
     ReverseValue4,
 };
-use herald_ebpf::{Datapath, Picture, SessionFence};
+use herald_ebpf::{Datapath, Direction, Picture, SessionFence};
 
 use super::harness::{BASELINE, Harness, Hook, UNDER_TEST, expect};
 use super::pictures::{self, CLIENT, MANY, OURS, POD_PORT, PORT, Pods, VIP6, picture, vip4};
@@ -152,7 +152,7 @@ fn run(scope: &Scope, case: &Case, rows: &mut Vec<Row>) -> anyhow::Result<()> {
         // Every flow is met: ten times as many packets as flows leave out one in 20,000.
         let load = Load { program: UNDER_TEST, ..*load };
         harness.sample(Hook::Xdp, &load, REPEAT)?;
-        harness.put(Hook::Tc, loaded.datapath.egress_program()?.fd()?)?;
+        harness.put(Hook::Tc, loaded.datapath.tc_program(Direction::Egress)?.fd()?)?;
     }
     // Caches, flow tables and branch predictors as in the middle of a day.
     let mut test =
@@ -253,6 +253,8 @@ fn remembered(pins: &Path) -> anyhow::Result<usize> {
     Ok(entries::<FlowKey, Remembered>(pins, "FLOWS")?
         + entries::<FlowKey, Remembered>(pins, "OPENING")?
         + entries::<FragmentKey, Remembered>(pins, "FRAGMENTS")?
+        + entries::<ReverseKey, ReverseValue>(pins, "BRIEF")?
+        + entries::<ReverseKey4, ReverseValue4>(pins, "BRIEF4")?
         + entries::<ReverseKey, ReverseValue>(pins, "REVERSE")?
         + entries::<ReverseKey4, ReverseValue4>(pins, "REVERSE4")?)
 }

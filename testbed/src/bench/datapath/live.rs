@@ -57,7 +57,7 @@ pub(super) fn measure(scope: &Scope, rows: &mut Vec<Row>) -> anyhow::Result<()> 
         }
         let measured = turns(scope, &case, &mut rigs).with_context(|| case.name.clone());
         for rig in &rigs {
-            rig.remove()?;
+            rig.wire.remove()?;
         }
         measured?.into_iter().for_each(|row| keep(rows, row));
     }
@@ -65,7 +65,7 @@ pub(super) fn measure(scope: &Scope, rows: &mut Vec<Row>) -> anyhow::Result<()> 
 }
 
 fn cases() -> Vec<Case> {
-    use Program::{Herald, Iptables, Nft, XdpTx};
+    use Program::{Herald, HeraldTc, Iptables, Nft, XdpTx};
     let case = |name: &str, programs: &[Program], services, flows, hops| Case {
         name: name.to_owned(),
         programs: programs.to_vec(),
@@ -75,11 +75,11 @@ fn cases() -> Vec<Case> {
         is_beside: hops == 2,
     };
     let mut cases = vec![
-        case("live_holder", &[XdpTx, Herald, Nft], 1, FLOWS, 1),
-        case("live_both_hops", &[XdpTx, Herald, Nft], 1, FLOWS, 2),
+        case("live_holder", &[XdpTx, Herald, HeraldTc, Nft], 1, FLOWS, 1),
+        case("live_both_hops", &[XdpTx, Herald, HeraldTc, Nft], 1, FLOWS, 2),
         Case {
             is_beside: false,
-            ..case("live_both_hops_alone", &[XdpTx, Herald, Nft], 1, FLOWS, 2)
+            ..case("live_both_hops_alone", &[XdpTx, Herald, HeraldTc, Nft], 1, FLOWS, 2)
         },
     ];
     for (label, services) in [("1", 1), ("1k", 1_000), ("10k", 10_000)] {
@@ -124,7 +124,7 @@ fn turns(scope: &Scope, case: &Case, rigs: &mut [Rig]) -> anyhow::Result<Vec<Row
         }
     }
     let mut own = Vec::new();
-    for rig in rigs.iter_mut().filter(|rig| !rig.loaded.is_empty()) {
+    for rig in rigs.iter_mut().filter(|rig| rig.program == Program::Herald) {
         own.push(Row::of(
             &format!("{}_own", case.name),
             rig.program,
@@ -152,10 +152,11 @@ impl Rig {
             Program::XdpTx => {
                 wire.holder.inside(|| harness.attach(End::Back, "eth0"))?;
             }
-            Program::Herald => {
-                loaded.push(serve(case, &wire, Pods::Elsewhere)?);
+            Program::Herald | Program::HeraldTc => {
+                let mode = if program == Program::Herald { Mode::Native } else { Mode::Tc };
+                loaded.push(serve(case, &wire, Pods::Elsewhere, mode)?);
                 if case.hops == 2 {
-                    loaded.push(serve(case, &wire, Pods::Here)?);
+                    loaded.push(serve(case, &wire, Pods::Here, mode)?);
                 }
             }
             Program::Nft => {
@@ -230,24 +231,15 @@ impl Rig {
         let programs = self.loaded.iter_mut();
         programs.map(|it| anyhow::Ok(it.datapath.xdp_program()?.info()?.run_time())).sum()
     }
-
-    fn remove(&self) -> anyhow::Result<()> {
-        let Wire { source, holder, node, pod } = &self.wire;
-        for netns in [source, holder, node, pod] {
-            // By name: the namespace goes with its last handle, a moment later.
-            crate::lab::netns::ip(&format!("netns del {}\n", netns.name()))?;
-        }
-        Ok(())
-    }
 }
 
 /// Puts the data plane on the holder, or on the pods' node.
-fn serve(case: &Case, wire: &Wire, pods: Pods) -> anyhow::Result<Loaded> {
+fn serve(case: &Case, wire: &Wire, pods: Pods, mode: Mode) -> anyhow::Result<Loaded> {
     let (netns, name, mac) = match pods {
         Pods::Elsewhere => (&wire.holder, "holder", OURS),
         Pods::Here => (&wire.node, "node", PEER),
     };
-    let mut loaded = Loaded::new(&format!("{}-{name}", case.name))?;
+    let mut loaded = Loaded::new(&format!("{}-{name}-{}", case.name, mode.label()))?;
     netns.inside(|| {
         let ifindex = index("eth0")?;
         let mut wanted = picture(ifindex, case.services, ENDPOINTS, pods);
@@ -256,7 +248,7 @@ fn serve(case: &Case, wire: &Wire, pods: Pods) -> anyhow::Result<Loaded> {
             wanted.peers = [(OURS, (Some([192, 168, 1, 11].into()), None))].into();
         }
         loaded.datapath.apply(&wanted)?;
-        loaded.datapath.attach("eth0", Wanted::Only(Mode::Native))?;
+        loaded.datapath.attach("eth0", Wanted::Only(mode))?;
         Ok(())
     })?;
     Ok(loaded)

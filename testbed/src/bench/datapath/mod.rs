@@ -2,8 +2,8 @@
 //! nftables and in iptables.
 //!
 //! [`hot`] runs the loaded programs on packets of their own (`BPF_PROG_TEST_RUN`), [`live`] sends
-//! frames through veths, [`connections`] opens connections, [`other_traffic`] sends what is for no
-//! Service, [`control`] times the writing of maps and weighs them, [`decided`] times it with all that
+//! frames through veths, [`connections`] opens connections, [`bulk`] times large
+//! transfers, [`control`] times the writing of maps and weighs them, [`decided`] times it with all that
 //! a speaker does before. All happen in private namespaces on one CPU. Values are compared with what
 //! is aimed at in [`aims`].
 //!
@@ -11,6 +11,7 @@
 //! that passes what it should forward is an error, not a fast program.
 
 pub mod aims;
+pub mod bulk;
 pub mod connections;
 pub mod conntrack;
 pub mod control;
@@ -18,7 +19,6 @@ pub mod decided;
 pub mod harness;
 pub mod hot;
 pub mod live;
-pub mod other_traffic;
 pub mod pictures;
 pub mod processor;
 pub mod rows;
@@ -101,7 +101,7 @@ pub fn run_inside(args: InsideArgs) -> anyhow::Result<ExitCode> {
     hot::measure(scope, &mut rows).context("cannot measure the programs")?;
     live::measure(scope, &mut rows).context("cannot measure live traffic")?;
     connections::measure(scope, &mut rows).context("cannot measure connections")?;
-    other_traffic::measure(scope, &mut rows).context("cannot measure other traffic")?;
+    bulk::measure(scope, &mut rows).context("cannot measure large transfers")?;
     control::measure(scope, &mut rows).context("cannot measure the writing of maps")?;
     decided::measure(scope, &mut rows).context("cannot measure a speaker's round")?;
     ensure!(!rows.is_empty(), "no case has such a name");

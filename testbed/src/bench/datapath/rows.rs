@@ -6,8 +6,10 @@ use serde::Serialize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Program {
-    /// The programs of this project.
+    /// The programs of this project, by XDP.
     Herald,
+    /// The same at tc.
+    HeraldTc,
     /// A program that does nothing but send back.
     XdpTx,
     /// nftables with rules like kube-proxy's.
@@ -23,6 +25,7 @@ impl Program {
     pub const fn label(self) -> &'static str {
         match self {
             Self::Herald => "herald",
+            Self::HeraldTc => "herald_tc",
             Self::XdpTx => "xdp_tx",
             Self::Nft => "nft",
             Self::Iptables => "iptables",

@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, bail};
 
 use super::pictures::{CLIENT, OURS, PEER, pod4};
-use crate::lab::netns::{Netns, quietly};
+use crate::lab::netns::{Netns, ip, quietly};
 
 /// The namespaces.
 pub struct Wire {
@@ -101,6 +101,16 @@ impl Wire {
         ))?;
         Ok(wire)
     }
+
+    /// Removes the namespaces' names: each goes with its last handle, a moment later.
+    ///
+    /// # Errors
+    ///
+    /// If one has none.
+    pub fn remove(&self) -> anyhow::Result<()> {
+        let all = [&self.source, &self.holder, &self.node, &self.pod];
+        all.iter().try_for_each(|netns| ip(&format!("netns del {}\n", netns.name())))
+    }
 }
 
 /// Gives rules to a program that reads them from its input, in the calling thread's namespace.
@@ -126,6 +136,6 @@ pub fn feed(program: &str, arguments: &[&str], text: &str) -> anyhow::Result<()>
     Ok(())
 }
 
-fn mac(octets: [u8; 6]) -> String {
+pub(super) fn mac(octets: [u8; 6]) -> String {
     octets.map(|octet| format!("{octet:02x}")).join(":")
 }

@@ -1,4 +1,4 @@
-//! Attaching the egress program (edge), and who else is at an interface's egress.
+//! Attaching the programs at tc (edge), and who else is at an interface's egress.
 //!
 //! Programs there run one after the other until one ends the chain, as those of some CNIs do. So
 //! ours is the first, and lets all packets go on that it does not drop: neither loses a packet to
@@ -10,12 +10,12 @@ use std::io;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
+use aya::programs::LinkOrder;
 use aya::programs::links::{FdLink, PinnedLink};
 use aya::programs::tc::TcAttachOptions;
-use aya::programs::{LinkOrder, TcAttachType};
 
-use super::attach::failed;
-use super::programs::EGRESS;
+use super::attachments::failed;
+use super::direction::Direction;
 use super::{Datapath, clsact, netlink, occupant};
 use crate::{Error, link, pins};
 
@@ -37,14 +37,15 @@ impl Datapath {
     ///
     /// If the kernel does not say, or there is no such interface.
     pub fn others_at_egress(&self, interface: &str) -> io::Result<Vec<OtherProgram>> {
-        let ours = self.programs.egress_id();
+        let direction = Direction::Egress;
+        let ours = self.programs.id(direction);
         let ifindex = netlink::index(interface)?;
-        let tcx = link::tcx_egress(ifindex)?.unwrap_or_default();
+        let tcx = link::tcx(ifindex, direction.tcx())?.unwrap_or_default();
         let names = if tcx.len() > 1 { ciliums(&self.pins, interface) } else { Vec::new() };
         let name = |link: u32| names.iter().find(|(id, _)| *id == link).map(|(_, it)| it.clone());
         let tcx = tcx.into_iter().map(|(program, link)| (program, name(link)));
         // Filters run when all tcx programs have let a packet go on.
-        let filters = clsact::egress(ifindex)?.into_iter();
+        let filters = clsact::filters(ifindex, direction)?.into_iter();
         let filters = filters.filter_map(|it| Some((it.program?, it.name)));
         let all: Vec<_> = tcx.chain(filters).collect();
         let place = all.iter().position(|(id, _)| Some(*id) == ours).unwrap_or(all.len());
@@ -57,71 +58,81 @@ impl Datapath {
         Ok(others.map(other).collect())
     }
 
-    /// Makes the egress program the first one again, if another one was put before it or somebody took
+    /// Makes our program the first one again, if another one was put before it or somebody took
     /// it off. Returns whether that was so.
     ///
     /// # Errors
     ///
     /// [`Error::Attach`] or [`Error::Pin`].
-    pub fn put_first_at_egress(&mut self, interface: &str) -> Result<bool, Error> {
-        let ifindex = netlink::index(interface).map_err(failed(EGRESS, interface))?;
-        let first = match self.tcx_egress(ifindex).map_err(failed(EGRESS, interface))? {
+    pub fn put_first(&mut self, interface: &str, direction: Direction) -> Result<bool, Error> {
+        let name = direction.program();
+        let ifindex = netlink::index(interface).map_err(failed(name, interface))?;
+        let first = match self.tcx(ifindex, direction).map_err(failed(name, interface))? {
             Some(chain) => chain.first().map(|(program, _)| *program),
             None => {
-                let filters = clsact::egress(ifindex).map_err(failed(EGRESS, interface))?;
+                let filters =
+                    clsact::filters(ifindex, direction).map_err(failed(name, interface))?;
                 filters.first().and_then(|filter| filter.program)
             }
         };
-        if first.is_some() && first == self.programs.egress_id() {
+        if first.is_some() && first == self.programs.id(direction) {
             return Ok(false);
         }
         if self.unpinned.is_some() {
             // No pin says what of ours is there already.
-            self.detach_egress(interface);
+            self.detach_tc(interface, direction);
         }
-        self.attach_egress(interface).map(|()| true)
+        self.attach_tc(interface, direction).map(|()| true)
     }
 
-    /// Has the egress program attached as on Linux before 6.6, which has no tcx: for tests.
+    /// Has the programs attached as on Linux before 6.6, which has no tcx: for tests.
     pub const fn leave_tcx_alone(&mut self) {
         self.has_tcx = false;
     }
 
-    /// As [`link::tcx_egress`], unless tcx is to be left alone.
-    fn tcx_egress(&self, ifindex: u32) -> io::Result<Option<Vec<(u32, u32)>>> {
-        if self.has_tcx { link::tcx_egress(ifindex) } else { Ok(None) }
+    /// As [`link::tcx`], unless tcx is to be left alone.
+    fn tcx(&self, ifindex: u32, direction: Direction) -> io::Result<Option<Vec<(u32, u32)>>> {
+        if self.has_tcx { link::tcx(ifindex, direction.tcx()) } else { Ok(None) }
     }
 
-    pub(super) fn attach_egress(&mut self, interface: &str) -> Result<(), Error> {
-        let ifindex = netlink::index(interface).map_err(failed(EGRESS, interface))?;
-        match self.tcx_egress(ifindex).map_err(failed(EGRESS, interface))? {
-            Some(chain) => self.attach_tcx(interface, chain.first().map(|(_, link)| *link)),
+    pub(super) fn attach_tc(&mut self, interface: &str, direction: Direction) -> Result<(), Error> {
+        let name = direction.program();
+        let ifindex = netlink::index(interface).map_err(failed(name, interface))?;
+        match self.tcx(ifindex, direction).map_err(failed(name, interface))? {
+            Some(chain) => {
+                self.attach_tcx(interface, direction, chain.first().map(|(_, link)| *link))
+            }
             None => {
-                let program = self.programs.egress()?;
-                let program = program.fd().map_err(failed(EGRESS, interface))?;
-                clsact::attach(ifindex, EGRESS, program.as_fd()).map_err(failed(EGRESS, interface))
+                let program = self.programs.tc(direction)?;
+                let program = program.fd().map_err(failed(name, interface))?;
+                clsact::attach(ifindex, direction, program.as_fd()).map_err(failed(name, interface))
             }
         }
     }
 
-    /// Takes the egress program off an interface.
-    pub(super) fn detach_egress(&mut self, interface: &str) {
-        let pin = pins::link(&self.pins, "egress", interface);
-        self.attachments.release(&pin);
-        pins::of_all_formats(&pin).iter().for_each(|pin| self.attachments.release(pin));
-        let filters = netlink::index(interface).and_then(|index| clsact::detach(index, EGRESS));
+    /// Takes our program off an interface.
+    pub(super) fn detach_tc(&mut self, interface: &str, direction: Direction) {
+        let pin = pins::link(&self.pins, direction.label(), interface);
+        self.attachments.release_all(&pin);
+        let filters = netlink::index(interface).and_then(|index| clsact::detach(index, direction));
         if let Err(error) = filters
             && error.raw_os_error() != Some(libc::ENODEV)
         {
-            tracing::warn!(interface, %error, "cannot detach the egress program");
+            tracing::warn!(interface, %error, program = direction.program(), "cannot detach a program");
         }
     }
 
     /// Puts the program into an earlier process's link, if that is the first of the chain. Else
     /// makes a link that is, and only then takes the earlier one off.
-    fn attach_tcx(&mut self, interface: &str, first: Option<u32>) -> Result<(), Error> {
-        let pin = pins::link(&self.pins, "egress", interface);
-        let program = self.programs.egress()?;
+    fn attach_tcx(
+        &mut self,
+        interface: &str,
+        direction: Direction,
+        first: Option<u32>,
+    ) -> Result<(), Error> {
+        let name = direction.program();
+        let pin = pins::link(&self.pins, direction.label(), interface);
+        let program = self.programs.tc(direction)?;
         let mut earlier: Vec<PathBuf> = Vec::new();
         for found in pins::of_all_formats(&pin) {
             let Some((id, link)) = adopt(&found) else { continue };
@@ -129,14 +140,14 @@ impl Datapath {
                 earlier.push(found);
                 continue;
             }
-            let link = link.try_into().map_err(failed(EGRESS, interface))?;
-            let id = program.attach_to_link(link).map_err(failed(EGRESS, interface))?;
-            let link = program.take_link(id).map_err(failed(EGRESS, interface))?;
+            let link = link.try_into().map_err(failed(name, interface))?;
+            let id = program.attach_to_link(link).map_err(failed(name, interface))?;
+            let link = program.take_link(id).map_err(failed(name, interface))?;
             return self.attachments.adopt(FdLink::try_from(link), &found, pin);
         }
         let mut attach = || {
             let order = TcAttachOptions::TcxOrder(LinkOrder::first());
-            program.attach_with_options(interface, TcAttachType::Egress, order)
+            program.attach_with_options(interface, direction.attach_type(), order)
         };
         let id = match attach() {
             // One program cannot be in the chain twice: the earlier process had the very same one,
@@ -147,7 +158,7 @@ impl Datapath {
             }
             attached => attached,
         };
-        let link = id.and_then(|id| program.take_link(id)).map_err(failed(EGRESS, interface))?;
+        let link = id.and_then(|id| program.take_link(id)).map_err(failed(name, interface))?;
         earlier.iter().for_each(|pin| self.attachments.release(pin));
         self.attachments.add(FdLink::try_from(link), pin)
     }
