@@ -26,10 +26,10 @@ use herald_leader_election::{
 };
 
 use self::decide::{Decision, Known, Told, decide};
-use crate::speaker::election_thread;
-use crate::speaker::fence::Fences;
-use crate::speaker::stop_signal::StopSignal;
-use crate::speaker::task_exit::{open, why};
+use crate::election::fence::Fences;
+use crate::election::thread;
+use crate::process::stop_signal::StopSignal;
+use crate::process::tasks::{open, why};
 
 /// What the process must know.
 #[derive(Clone, Debug)]
@@ -229,7 +229,7 @@ fn elect(config: &Config, me: &NodeName, own: IpAddr, fences: Fences) -> anyhow:
         facts: Told::default().encode(),
     };
     let key = Key::read(&config.key_file)?;
-    let thread = election_thread::start()?;
+    let thread = thread::start()?;
     let _on_thread = thread.enter();
     herald_leader_election::start_with_key(raft, Some(key), Box::new(fences))
         .context("cannot start the election")

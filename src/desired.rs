@@ -36,7 +36,7 @@ pub use self::memory::Memory;
 use self::owners::owners;
 pub use self::reasons::{Ineligible, Uncertain, Unused};
 pub use self::topology::Topology;
-pub use self::vip::{Backend, EXTERNAL, Vip};
+pub use self::vip::{Candidate, EXTERNAL, Vip};
 use crate::allocator::AT_NODES;
 use crate::facts::Facts;
 use crate::observed::{Observed, Service};

@@ -9,12 +9,12 @@ use herald_leader_election::{Claim, ClaimKey, NodeName, Session, SessionState, V
 use proptest::test_runner::{Config as ProptestConfig, FileFailurePersistence};
 
 use crate::allocator::Assignment;
+use crate::election::records;
 use crate::facts::{Facts, Forwarding};
 use crate::observed::{
     AddressRange, Advertisement, Endpoint, EndpointPort, FamilyPolicy, IpFamily, Node, Observed,
     Pool, Protocol, Service, ServiceName, ServicePort, SessionAffinity, TargetPort, TrafficPolicy,
 };
-use crate::speaker::records;
 
 pub const VIP: [u8; 4] = [192, 168, 1, 240];
 

@@ -2,18 +2,15 @@
 //!
 //! `report` decides, purely, what should stand in the cluster: Service status, pool counters,
 //! conditions, ServiceL2Status, ConfigurationState, Events. `writer` is the edge that makes it so.
-//! `lease` elects by Leases. `crds` generates the
-//! CustomResourceDefinitions from the types, and `definitions` installs them. `raft_key` keeps the
-//! key that raft speakers share, and `token` the one that the API server asks for. `own_daemon_set`
+//! `crds` generates the CustomResourceDefinitions from the types, and `definitions` installs them. `token` keeps the
+//! key that the API server asks for. `own_daemon_set`
 //! tells an uninstall from an upgrade. Reading is `source::kubernetes`.
 
 pub mod crds;
 #[cfg(test)]
 mod daemonset;
 pub mod definitions;
-pub mod lease;
 pub mod own_daemon_set;
-pub mod raft_key;
 pub mod report;
 pub mod token;
 pub mod write;

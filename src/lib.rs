@@ -18,21 +18,24 @@ pub mod control_plane;
 pub mod desired;
 pub mod dhcp;
 pub mod diagnose;
+pub mod election;
 pub mod facts;
 #[cfg(test)]
 mod fixture;
 #[cfg(test)]
 mod golden;
-pub mod http;
+mod history;
+pub mod interfaces;
 pub mod kubernetes;
 pub mod label;
 pub mod metrics;
 pub mod node_addresses;
 pub mod observed;
-pub mod page;
 mod private_file;
 pub mod problem;
+mod process;
 pub mod reason;
+pub mod serve;
 pub mod shared;
 pub mod source;
 pub mod speaker;

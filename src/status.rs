@@ -25,6 +25,7 @@ pub mod reasons;
 mod report;
 mod sample_reasons;
 mod text;
+pub mod wait_reason;
 
 pub use self::details::{EndpointDetails, PortDetails, ServiceDetails};
 pub use self::diagnosis_reasons::DiagnosisReason;

@@ -82,7 +82,7 @@ pub struct Datapath {
     peers: HashMap<MapData, common::PeerKey, common::Peer>,
     services: Services,
     digest: Digest,
-    backends: Array<MapData, common::Backend>,
+    backends: Array<MapData, common::BackendEntry>,
     names_of_backends: Array<MapData, u64>,
     sources: LpmTrie<MapData, [u32; 5], u32>,
     reasons: PerCpuArray<MapData, Counted>,

@@ -196,8 +196,8 @@ impl ServicePort {
 
 impl Backend {
     /// The entry of the array `BACKENDS`.
-    pub fn entry(&self) -> common::Backend {
-        common::Backend {
+    pub fn entry(&self) -> common::BackendEntry {
+        common::BackendEntry {
             address: common::address(self.address.ip()),
             node_mac: common::mac(self.node_mac),
             port_be: self.address.port().to_be(),
@@ -207,7 +207,7 @@ impl Backend {
     }
 
     /// What an entry of the array `BACKENDS` says.
-    pub fn of_entry(entry: &common::Backend) -> Self {
+    pub fn of_entry(entry: &common::BackendEntry) -> Self {
         let mac = entry.node_mac.map(u16::to_ne_bytes);
         Self {
             address: SocketAddr::new(common::ip(&entry.address), u16::from_be(entry.port_be)),

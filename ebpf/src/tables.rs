@@ -17,8 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use herald_ebpf_common::{
-    self as common, Backend as Entry, Guess, LOCAL_SLOTS, SLOTS, ServiceKey, ServiceTable,
-    SourceKey,
+    self as common, BackendEntry, Guess, LOCAL_SLOTS, SLOTS, ServiceKey, ServiceTable, SourceKey,
 };
 
 use self::chunks::{empty, keys, read_slots};
@@ -40,7 +39,7 @@ const SETTLINGS: u32 = 16;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
     /// An entry of `BACKENDS`.
-    Backend(u16, Entry),
+    Backend(u16, BackendEntry),
     /// An entry of `NAMES`.
     Name(u16, u64),
     /// A value of `SERVICES`, new or replaced: a chunk of a table.
@@ -119,7 +118,7 @@ impl Tables {
         drain: Duration,
         now: Duration,
         tables: impl IntoIterator<Item = (ServiceKey, ServiceTable)>,
-        backend: impl Fn(u16) -> Option<(Entry, u64)>,
+        backend: impl Fn(u16) -> Option<(BackendEntry, u64)>,
     ) -> Self {
         let mut adopted = Self::new(drain);
         let tables: BTreeMap<ServiceKey, ServiceTable> = tables.into_iter().collect();
@@ -465,7 +464,7 @@ impl Tables {
     }
 }
 
-fn entries(entries: Vec<(u16, Entry)>) -> impl Iterator<Item = Write> {
+fn entries(entries: Vec<(u16, BackendEntry)>) -> impl Iterator<Item = Write> {
     entries.into_iter().map(|(number, entry)| Write::Backend(number, entry))
 }
 

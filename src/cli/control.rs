@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::Context;
 use serde::de::DeserializeOwned;
 
-use crate::speaker::socket::{self, Ask};
+use crate::serve::socket::{self, Ask};
 use crate::status::Report;
 
 /// A speaker that has not answered after this is not healthy.

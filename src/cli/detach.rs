@@ -9,7 +9,7 @@ use clap::Args;
 use herald_ebpf::{Detached, Removed};
 
 use crate::cli::control;
-use crate::speaker::socket;
+use crate::serve::socket;
 
 /// Take Herald's programs off this node's interfaces, when its speaker is gone for good.
 ///

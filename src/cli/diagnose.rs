@@ -18,7 +18,7 @@ use herald_leader_election::clock::boot_now;
 
 use crate::cli::{Output, control};
 use crate::diagnose::{Connected, Diagnosis, Evidence, diagnose, endpoints_to_try, text};
-use crate::speaker::socket::Ask;
+use crate::serve::socket::Ask;
 use crate::status::{Report, ServiceDetails, age_of_state};
 
 /// Say why clients do not reach a Service, and what to do.

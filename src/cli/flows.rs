@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::cli::{Output, control};
-use crate::speaker::socket::Ask;
+use crate::serve::socket::Ask;
 use crate::status::{self, Flow, Recent};
 
 /// Show which clients reach which Services through this node, and what becomes of their packets.

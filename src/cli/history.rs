@@ -9,7 +9,7 @@ use anyhow::Context;
 use clap::Args;
 
 use crate::cli::Output;
-use crate::speaker::history::file::history;
+use crate::history::file::history;
 use crate::status::history_table;
 
 /// Show which node held a VIP when, and why it moved.

@@ -8,7 +8,7 @@ use clap::Args;
 use super::confirm::confirmed;
 use super::control;
 use super::steer::{Waiting, accepted};
-use crate::speaker::socket::Ask;
+use crate::serve::socket::Ask;
 use crate::status::{ElectionKind, Report};
 
 /// Go on without nodes that are lost for good, where the speakers elect by raft.

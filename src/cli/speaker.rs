@@ -15,8 +15,8 @@ use herald_ebpf::common::sample::{EVERY, MAX_EVERY};
 
 use crate::allocator;
 use crate::cli::{AtNodes, DefaultIpam, Listen};
+use crate::interfaces::mode_choice::Choices;
 use crate::source;
-use crate::speaker::choice::Choices;
 use crate::speaker::{self, Config, Origin};
 
 /// Run the speaker of this node: it holds VIPs, answers for them and forwards their traffic.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::cli::{Output, control};
-use crate::speaker::socket::Ask;
+use crate::serve::socket::Ask;
 use crate::status::{Report, reasons, text};
 
 /// Ask the speaker on this node what it does, and why not.

@@ -15,7 +15,7 @@ use herald_leader_election::{MoveReason, SessionState};
 use crate::cli::control;
 use crate::label::Named;
 use crate::reason::Reason;
-use crate::speaker::socket::{Answer, Ask};
+use crate::serve::socket::{Answer, Ask};
 use crate::status::{Datapath, Election, InterfaceReason, Report, RetryReason, Vip};
 
 /// Hand a VIP over to another node, without losing a packet.

@@ -11,7 +11,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use super::context::{Context, ServiceWithEndpoints};
 use super::reasons::Unused;
-use super::vip::Backend;
+use super::vip::Candidate;
 use crate::observed::{Endpoint, Service, ServicePort, TrafficPolicy};
 
 /// The weight of a pod if its node has none.
@@ -24,7 +24,7 @@ impl Context<'_> {
         vip: IpAddr,
         service: &ServiceWithEndpoints,
         entrance: Option<&str>,
-    ) -> Vec<Backend> {
+    ) -> Vec<Candidate> {
         let of_family = service.endpoints().filter(|e| e.address.is_ipv4() == vip.is_ipv4());
         let mut backends = Vec::new();
         for endpoint in of_family {
@@ -38,13 +38,13 @@ impl Context<'_> {
         backends
     }
 
-    fn set_weights(&self, backends: &mut [Backend]) {
+    fn set_weights(&self, backends: &mut [Candidate]) {
         for backend in backends.iter_mut() {
             let node = backend.node.as_ref().and_then(|name| self.inputs.nodes.get(name.as_str()));
             backend.weight = node.and_then(|node| node.weight).unwrap_or(DEFAULT_WEIGHT);
         }
-        let port = |backend: &Backend| (backend.port, backend.protocol);
-        let takes_flows = |backend: &&Backend| backend.target.is_ok() && backend.weight > 0;
+        let port = |backend: &Candidate| (backend.port, backend.protocol);
+        let takes_flows = |backend: &&Candidate| backend.target.is_ok() && backend.weight > 0;
         let served: BTreeSet<_> = backends.iter().filter(takes_flows).map(port).collect();
         for backend in backends.iter_mut().filter(|backend| backend.weight == 0) {
             let Ok(mac) = backend.target else { continue };
@@ -64,12 +64,12 @@ impl Context<'_> {
         endpoint: &Endpoint,
         port: &ServicePort,
         entrance: Option<&str>,
-    ) -> Option<Backend> {
+    ) -> Option<Candidate> {
         let target_port = endpoint.port_behind(port)?;
         let node = self.inputs.topology.node_of(endpoint);
         let mac = node.ok_or(Unused::NoNode);
         let mac = mac.and_then(|node| self.inputs.reachability.mac(node, entrance));
-        Some(Backend {
+        Some(Candidate {
             service: service.name.clone(),
             port: port.port,
             protocol: port.protocol,

@@ -27,7 +27,7 @@ pub struct Vip {
     /// The weight of each preferred node. Other nodes are absent.
     pub preference: BTreeMap<NodeName, u32>,
     /// The endpoints of all Services, once for each Service port.
-    pub backends: Vec<Backend>,
+    pub backends: Vec<Candidate>,
     /// Services whose endpoints all became unready at the same time. Their endpoints are still
     /// used: see `source::readiness`.
     pub kept: BTreeSet<ServiceName>,
@@ -58,7 +58,7 @@ impl Vip {
 
 /// An endpoint of one of the VIP's Services, at one Service port.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Backend {
+pub struct Candidate {
     /// The Service that the endpoint belongs to.
     pub service: ServiceName,
     /// The Service's port.

@@ -13,7 +13,7 @@
 mod api;
 mod own;
 mod perform;
-mod queue;
+mod retry_queue;
 #[cfg(test)]
 mod tests;
 mod wanted;
@@ -29,7 +29,7 @@ use tokio::task::{JoinHandle, JoinSet};
 
 pub use self::api::now_text;
 pub use self::perform::{left_behind, perform};
-use self::queue::{AGAIN, Key, Lane, Outcome, Queue};
+use self::retry_queue::{AGAIN, Key, Lane, Outcome, Queue};
 pub use self::wanted::Wanted;
 use crate::source::kubernetes::outage::Outages;
 

@@ -1,4 +1,4 @@
-//! Prometheus metrics, served over HTTP: the report of `herald status` in another form.
+//! Prometheus metrics: the report of `herald status` in another form.
 //!
 //! Nothing is counted here: every scrape asks the driver for a report and turns it into samples, so
 //! the numbers are those that status shows. MetalLB's and Cilium's names are there besides Herald's
@@ -10,5 +10,4 @@ mod cilium;
 mod metallb;
 mod metric;
 mod samples;
-pub mod server;
-mod text;
+pub(crate) mod text;

@@ -16,7 +16,7 @@ use crate::status::Report;
 /// # Errors
 ///
 /// None that is known: writing into a string does not fail.
-pub(super) fn render(report: &Report) -> Result<String, fmt::Error> {
+pub(crate) fn render(report: &Report) -> Result<String, fmt::Error> {
     let mut registry = Registry::default();
     registry.register_collector(Box::new(Samples(samples::of(report))));
     let mut text = String::new();

@@ -7,9 +7,9 @@ use std::time::Duration;
 use herald_leader_election::lease::LeaseTiming;
 use herald_leader_election::{Patience, Timing};
 
-use super::choice::Choices;
 use crate::allocator;
-pub use crate::kubernetes::lease::marker::RAFT_PORT;
+pub use crate::election::lease::marker::RAFT_PORT;
+use crate::interfaces::mode_choice::Choices;
 use crate::source;
 use crate::tenancy;
 

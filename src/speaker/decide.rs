@@ -11,7 +11,7 @@ mod last;
 mod node_liveness;
 mod paths;
 mod picture;
-mod reachability;
+mod vip_checks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -31,16 +31,16 @@ use self::last::{Basis, Last};
 pub use self::paths::PathTest;
 use self::paths::Paths;
 pub(crate) use self::picture::carried;
-use self::reachability::Reachability;
+use self::vip_checks::Reachability;
 use crate::allocator::{self, AT_NODES, Assignment, Plan};
 use crate::desired::{self, Input, Vip};
 use crate::dhcp;
+use crate::election::records;
 use crate::facts::{Facts, Forwarding};
+use crate::interfaces::mode_fallback::unreached;
+use crate::interfaces::mode_rollout::Published;
 use crate::node_addresses;
 use crate::observed::{Listener, ServiceName};
-use crate::speaker::records;
-use crate::speaker::step_down::unreached;
-use crate::speaker::turns::Published;
 use crate::tenancy::{self, Denials};
 
 /// What is remembered of the last decision, to make the next one faster.

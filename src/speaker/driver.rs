@@ -7,6 +7,7 @@
 mod answers;
 mod inputs;
 mod round;
+mod schedule;
 mod state;
 
 use std::time::Duration;
@@ -20,20 +21,20 @@ use tokio::task::JoinHandle;
 pub(crate) use self::inputs::Inputs;
 use self::state::{LastRound, Rounds, Unfinished};
 use crate::allocator::Config;
-use crate::speaker::api_reports::ApiReports;
-use crate::speaker::fence::Fences;
-use crate::speaker::flows::Flows;
-use crate::speaker::free_memory;
-use crate::speaker::interfaces::ServedInterfaces;
-use crate::speaker::recovery::Recovery;
-use crate::speaker::schedule::{self, Next, Schedule, Waiting};
-use crate::speaker::separation::Separation;
-use crate::speaker::socket::Request;
-use crate::speaker::start_election::Leases;
-use crate::speaker::stop_signal::StopSignal;
-use crate::speaker::task_exit::{open, why};
-use crate::speaker::turns::Turns;
-use crate::speaker::urgent::UrgentChanges;
+use crate::election::fence::Fences;
+use crate::election::spread_addresses::Separation;
+use crate::election::start::Leases;
+use crate::election::urgent_claims::UrgentChanges;
+use crate::interfaces::mode_retry::Recovery;
+use crate::interfaces::mode_rollout::Turns;
+use crate::interfaces::served::ServedInterfaces;
+use crate::process::free_memory;
+use crate::process::stop_signal::StopSignal;
+use crate::process::tasks::{open, why};
+use crate::serve::socket::Request;
+use crate::speaker::driver::schedule::{self, Next, Schedule, Waiting};
+use crate::speaker::report::api_reports::ApiReports;
+use crate::speaker::report::flows::Flows;
 use crate::tenancy;
 
 /// The tasks the driver owns; the end of any one ends the process.

@@ -7,41 +7,11 @@
 //!
 //! Read [`decide`] for what a decision depends on.
 
-mod api_reports;
-mod auto_election;
-mod build_status;
-pub mod choice;
-mod config;
+pub(crate) mod config;
 pub mod decide;
-mod details;
 mod driver;
-mod earlier_permission;
-pub(crate) mod election_thread;
-pub(crate) mod fence;
-mod flows;
-mod free_memory;
-mod gateways;
-pub(crate) mod history;
-pub mod interfaces;
-mod listening;
-mod node_events;
-mod old_reports;
-mod own_prefix;
-pub mod records;
-mod recovery;
-mod released;
-mod schedule;
-mod separation;
-pub mod socket;
-mod start_election;
-mod step_down;
-pub(crate) mod stop_signal;
-pub(crate) mod task_exit;
-pub mod turns;
+mod report;
 mod uninstall;
-mod uplinks;
-mod urgent;
-mod voters;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -52,19 +22,23 @@ use herald_announcer::{Announcer, Answering, Links};
 use herald_leader_election::NodeName;
 use tokio::sync::mpsc;
 
+use crate::election::earlier_permission::Note;
+use crate::election::fence::Fences;
+use crate::election::{auto, start};
 use crate::facts::Facts;
+use crate::history;
+use crate::interfaces::choose::choose;
+use crate::interfaces::own_prefix;
+use crate::interfaces::served::ServedInterfaces;
 use crate::kubernetes::own_daemon_set::OwnDaemonSet;
+use crate::process::stop_signal::StopSignal;
+use crate::serve::{metrics, page, socket};
 use crate::source;
 use crate::source::kubernetes::saved::Place;
-use crate::speaker::api_reports::{ApiReports, ApiServer};
 pub use crate::speaker::config::{Config, Election, KeySource, Origin, RAFT_PORT};
 use crate::speaker::driver::{Driver, Inputs, Parts, Tasks};
-use crate::speaker::earlier_permission::Note;
-use crate::speaker::fence::Fences;
-use crate::speaker::flows::Flows;
-use crate::speaker::interfaces::ServedInterfaces;
-use crate::speaker::stop_signal::StopSignal;
-use crate::{metrics, page};
+use crate::speaker::report::api_reports::{self, ApiReports, ApiServer};
+use crate::speaker::report::flows::Flows;
 
 /// Runs until SIGTERM or SIGINT. Then it gives all claims away before it returns. If it is being
 /// uninstalled, it also takes its programs out of the kernel.
@@ -73,7 +47,7 @@ use crate::{metrics, page};
 ///
 /// What is missing to start, in one sentence; or the part that failed while running.
 pub async fn run(config: Config) -> anyhow::Result<()> {
-    start_election::check(&config)?;
+    start::check(&config)?;
     let stop = StopSignal::listen()?;
     let api = match &config.origin {
         Origin::Directory(_) => None,
@@ -107,14 +81,14 @@ async fn speak(mut config: Config, api: Option<ApiServer>) -> anyhow::Result<()>
             let ApiServer { client, address, cluster } = api.context("there is no API server")?;
             tenancy.api_server = address;
             let watch = async {
-                auto_election::follow(&mut config, &client).await;
+                auto::follow(&mut config, &client).await;
                 // Where Leases decide, no node answers without the API server anyway.
                 let saved = (!matches!(config.election, Election::Lease(_)))
                     .then(|| Place { directory: config.state_dir.clone(), cluster });
                 let reading = source::kubernetes::Config { saved, ..config.reading.clone() };
                 let (mut snapshots, task) =
                     source::kubernetes::watch(client.clone(), reading).await?;
-                auto_election::choose(&mut config, &client, &mut snapshots).await?;
+                auto::choose(&mut config, &client, &mut snapshots).await?;
                 anyhow::Ok((snapshots, task))
             };
             tokio::select! {
@@ -127,7 +101,7 @@ async fn speak(mut config: Config, api: Option<ApiServer>) -> anyhow::Result<()>
         }
     };
     let Some(participants) =
-        start_election::prepare(&config, client.as_ref(), &mut snapshots, &mut stop).await?
+        start::prepare(&config, client.as_ref(), &mut snapshots, &mut stop).await?
     else {
         return Ok(());
     };
@@ -136,8 +110,7 @@ async fn speak(mut config: Config, api: Option<ApiServer>) -> anyhow::Result<()>
     let node = snapshot.observed.nodes.get(&config.node);
     let addresses = node.map(|node| node.addresses.clone()).unwrap_or_default();
     let first_links: Arc<Links> = links.borrow().clone();
-    let interfaces =
-        interfaces::choose(&config.interfaces, &config.node, &addresses, &first_links)?;
+    let interfaces = choose(&config.interfaces, &config.node, &addresses, &first_links)?;
     let (mut served, kernel) = ServedInterfaces::open(
         config.datapath.clone(),
         (&config.pin_dir, &config.run_dir),
@@ -158,23 +131,20 @@ async fn speak(mut config: Config, api: Option<ApiServer>) -> anyhow::Result<()>
     let me = NodeName::from(config.node.clone());
     let facts = Facts::of(&first_links, &served.forwarding()).encode();
     let fences = Fences::new(userspace, kernel);
-    let elected =
-        start_election::start(&config, participants, client.clone(), facts, fences.clone())?;
+    let elected = start::start(&config, participants, client.clone(), facts, fences.clone())?;
     let election = elected.handle;
     let leases_task = match is_auto {
-        true => {
-            auto_election::ending_beside_others(elected.leases_task, elected.permission.clone())
-        }
+        true => auto::ending_beside_others(elected.leases_task, elected.permission.clone()),
         false => elected.leases_task,
     };
     fences.follow(election.view());
     let (requests, report_requests) = mpsc::channel(4);
-    let metrics = metrics::server::bind(config.metrics_listen).await?;
+    let metrics = metrics::bind(config.metrics_listen).await?;
     let state_dir = config.state_dir.clone();
     let status_task = tokio::spawn(async move {
         tokio::select! {
             () = socket::serve(listener, requests.clone()) => {}
-            () = metrics::server::serve(metrics, requests.clone()) => {}
+            () = metrics::serve(metrics, requests.clone()) => {}
             () = page::serve(config.page_listen, state_dir, requests.clone()) => {}
         }
     });

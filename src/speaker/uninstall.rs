@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use crate::kubernetes::own_daemon_set::OwnDaemonSet;
-use crate::speaker::stop_signal::StopSignal;
+use crate::process::stop_signal::StopSignal;
 
 /// A speaker that is uninstalled gives its VIPs away for at most this long. The kubelet waits for 15 s
 /// (`terminationGracePeriodSeconds`).

@@ -11,9 +11,9 @@ use herald_leader_election::SessionState;
 use super::*;
 use crate::allocator::RefusalReason;
 use crate::desired::{self, Uncertain, Unused};
-use crate::kubernetes::lease::wait_reason::WaitReason;
 use crate::observed::PoolKind;
 use crate::problem::{Level, Location, Reason};
+use crate::status::wait_reason::WaitReason;
 
 /// Every report with the name of its golden files.
 pub fn all() -> [(&'static str, Report); 4] {

@@ -17,11 +17,11 @@ use super::{
 };
 use crate::allocator::{ChangeReason, RefusalReason};
 use crate::desired::{Ineligible, Uncertain, Unused};
-use crate::kubernetes::lease::wait_reason::WaitReason;
 use crate::label::Named;
 use crate::problem;
 use crate::reason::{Reason, reasons};
 use crate::source::kubernetes::saved::Unusable;
+use crate::status::wait_reason::WaitReason;
 
 reasons! {
     /// Why a VIP is not served as it should be, whichever node is looked at.

@@ -15,10 +15,10 @@ use serde::{Deserialize, Serialize};
 use super::{ElectionKind, Flows, InterfaceReason, KernelRefusal, Mode, Order, StateReason};
 use crate::allocator::RefusalReason;
 use crate::desired::{Ineligible as IneligibleReason, Uncertain, Unused};
-use crate::kubernetes::lease::wait_reason::WaitReason;
 use crate::label::Named;
 use crate::observed::{PoolKind, Subject};
 use crate::problem::{self, Level, Location};
+use crate::status::wait_reason::WaitReason;
 
 /// One speaker's view of everything.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

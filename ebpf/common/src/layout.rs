@@ -128,22 +128,22 @@ pub const INSIDE: u32 = u32::MAX - 1;
 /// Bits of a [`SourceKey`] that a whole address makes.
 pub const WHOLE_SOURCE: u32 = 32 + 128;
 
-/// `Backend::flags`: the pod lives on this node.
+/// `BackendEntry::flags`: the pod lives on this node.
 pub const IS_LOCAL: u32 = 1;
-/// `Backend::flags`: no service has it any more; flows that remember it choose again.
+/// `BackendEntry::flags`: no service has it any more; flows that remember it choose again.
 pub const IS_GONE: u32 = 2;
 
-/// `Backend::flags`: the node got the pod a short time ago, see
+/// `BackendEntry::flags`: the node got the pod a short time ago, see
 /// [`HAS_NEW_PODS`](crate::service::HAS_NEW_PODS).
 pub const IS_NEW: u32 = 4;
 
-/// `Backend::flags`: clients know the pod as several ports of VIPs, or did once.
+/// `BackendEntry::flags`: clients know the pod as several ports of VIPs, or did once.
 pub const HAS_SEVERAL_NAMES: u32 = 8;
 
 /// Value of the array `BACKENDS`.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Backend {
+pub struct BackendEntry {
     /// The pod's address.
     pub address: Address,
     /// MAC of the pod's node on the LAN.
@@ -183,7 +183,7 @@ pub struct FlowKey {
 pub struct Remembered {
     /// Index into `BACKENDS`.
     pub backend: u32,
-    /// `Backend::identity` at the time.
+    /// `BackendEntry::identity` at the time.
     pub identity: u32,
 }
 
@@ -349,7 +349,7 @@ pub struct ReverseValue {
 #[cfg(feature = "user")]
 mod user {
     use super::{
-        Backend, FlowKey, FragmentKey, HeldBackKey, Link, Node, Peer, PeerKey, Remembered,
+        BackendEntry, FlowKey, FragmentKey, HeldBackKey, Link, Node, Peer, PeerKey, Remembered,
         ReverseKey, ReverseKey4, ReverseValue, ReverseValue4, SourceKey, VipKey, VipState,
     };
 
@@ -359,7 +359,7 @@ mod user {
             unsafe impl aya::Pod for $name {}
         )*};
     }
-    plain!(VipKey VipState Link PeerKey Peer Backend Node ReverseKey4 ReverseValue4);
+    plain!(VipKey VipState Link PeerKey Peer BackendEntry Node ReverseKey4 ReverseValue4);
     plain!(ReverseKey ReverseValue FlowKey FragmentKey Remembered SourceKey HeldBackKey);
 }
 
@@ -378,9 +378,9 @@ const _: () = {
     assert!(size_of::<FlowKey>() == 16 + 16 + 2 + 2 + 4);
     assert!(size_of::<FragmentKey>() == 16 + 16 + 4 + 4);
     assert!(size_of::<Remembered>() == 8);
-    assert!(size_of::<Backend>() == 16 + 6 + 2 + 4 + 4);
+    assert!(size_of::<BackendEntry>() == 16 + 6 + 2 + 4 + 4);
     // The fast path reads MAC and port are read as one word.
-    assert!(core::mem::offset_of!(Backend, node_mac) == 16);
+    assert!(core::mem::offset_of!(BackendEntry, node_mac) == 16);
     assert!(size_of::<ReverseKey>() == 16 + 16 + 2 + 2 + 4);
     assert!(size_of::<ReverseValue>() == 16 + 4);
 };

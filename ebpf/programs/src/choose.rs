@@ -8,7 +8,7 @@
 use aya_ebpf::maps::LruHashMap;
 use herald_ebpf_common::flow::Flow;
 use herald_ebpf_common::{
-    Address, Backend, CLIENT_AFFINITY, FlowKey, IS_GONE, IS_LOCAL, LOCAL_SLOTS,
+    Address, BackendEntry, CLIENT_AFFINITY, FlowKey, IS_GONE, IS_LOCAL, LOCAL_SLOTS,
     PREVIOUS_IS_CURRENT, Remembered, SEEKS, SLOTS, ServiceKey, ServiceTable, Slot, chunk_of,
     protocol,
 };
@@ -72,7 +72,7 @@ impl Choice {
 
     /// None if the flow has no backend.
     #[inline(always)]
-    pub fn backend(&self) -> Option<&'static Backend> {
+    pub fn backend(&self) -> Option<&'static BackendEntry> {
         BACKENDS.at(self.index)
     }
 }
@@ -89,7 +89,7 @@ pub const fn seeks(flags: u32) -> bool {
 /// The backend of a slot of the part that has the flow's, its index and [`IN_DOUBT`]; none if the flow table has to
 /// say which one it is.
 #[inline(always)]
-pub fn clean(part: &ServiceTable, hash: u32) -> Option<(u16, &'static Backend, u32)> {
+pub fn clean(part: &ServiceTable, hash: u32) -> Option<(u16, &'static BackendEntry, u32)> {
     let slot = slot(part, hash);
     let doubt = doubt(slot);
     if doubt != 0 && !seeks(part.flags) {

@@ -2,7 +2,7 @@
 
 use herald_ebpf_common::checksum::Change;
 use herald_ebpf_common::{
-    Address, Backend, FROM_INSIDE, HAS_NEW_PODS, IS_LOCAL, Reason, ReverseKey, ReverseValue,
+    Address, BackendEntry, FROM_INSIDE, HAS_NEW_PODS, IS_LOCAL, Reason, ReverseKey, ReverseValue,
     ServiceKey, V4_MAPPED, mapped, protocol,
 };
 
@@ -22,7 +22,7 @@ use crate::{choose, ends, maps, reverse, sctp};
 pub fn deliver(
     ctx: &impl Hook,
     request: &Request,
-    backend: &Backend,
+    backend: &BackendEntry,
     flags: u32,
     reason: Reason,
 ) -> Verdict {
@@ -82,7 +82,7 @@ pub fn deliver(
 
 /// Whether a request's checksum can only follow if the packet's length is known.
 #[inline(always)]
-pub fn needs_length(request: &Request, backend: &Backend) -> bool {
+pub fn needs_length(request: &Request, backend: &BackendEntry) -> bool {
     let asked = &request.asked.key;
     asked.protocol == protocol::SCTP
         && backend.flags & IS_LOCAL != 0
@@ -91,7 +91,7 @@ pub fn needs_length(request: &Request, backend: &Backend) -> bool {
 
 /// Whether the packet is still to be finished.
 #[inline(always)]
-fn rewrite(ctx: &impl Hook, request: &Request, backend: &Backend) -> Option<bool> {
+fn rewrite(ctx: &impl Hook, request: &Request, backend: &BackendEntry) -> Option<bool> {
     let ports = at::<Ports>(ctx, request.l4)?;
     let offset = match request.asked.key.protocol {
         protocol::TCP => TCP_CHECKSUM,
@@ -111,7 +111,7 @@ fn rewrite(ctx: &impl Hook, request: &Request, backend: &Backend) -> Option<bool
 
 /// As [`rewrite`]; SCTP's checksum covers no address.
 #[inline(always)]
-fn rewrite_sctp(ctx: &impl Hook, request: &Request, backend: &Backend) -> Option<bool> {
+fn rewrite_sctp(ctx: &impl Hook, request: &Request, backend: &BackendEntry) -> Option<bool> {
     let (old, new) = (request.asked.key.port_be, backend.port_be);
     let is_unfinished = old != new;
     if is_unfinished {

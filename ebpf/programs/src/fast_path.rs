@@ -8,8 +8,8 @@ use herald_ebpf_common::checksum::Change;
 use herald_ebpf_common::flow::Flow;
 use herald_ebpf_common::parse;
 use herald_ebpf_common::{
-    Address, Backend, FROM_INSIDE, FlowKey, Guess, HAS_SEVERAL_NAMES, IS_LOCAL, NODE_LINKS, Node,
-    NodeLink, PEER_BITS, Reason, ReverseKey4, ReverseValue4, SEEKS, ServiceKey, ServiceKey4,
+    Address, BackendEntry, FROM_INSIDE, FlowKey, Guess, HAS_SEVERAL_NAMES, IS_LOCAL, NODE_LINKS,
+    Node, NodeLink, PEER_BITS, Reason, ReverseKey4, ReverseValue4, SEEKS, ServiceKey, ServiceKey4,
     ServiceTable, chunk_of, mapped, peer_bit, protocol,
 };
 
@@ -126,7 +126,7 @@ fn v6(ctx: &impl Hook) -> Option<Verdict> {
 fn deliver(
     ctx: &impl Hook,
     key: &ServiceKey4,
-    (index, backend): (u16, &Backend),
+    (index, backend): (u16, &BackendEntry),
     flags: u32,
     reason: Reason,
 ) -> Option<Verdict> {
@@ -253,7 +253,7 @@ fn backend(
     part: &ServiceTable,
     hash: u32,
     client: &Address,
-) -> Option<(u16, &'static Backend, u32, bool)> {
+) -> Option<(u16, &'static BackendEntry, u32, bool)> {
     let node = NODE.at(0)?;
     // Both MACs in two words.
     let &first = read::<u64>(ctx, 0)?;
@@ -293,7 +293,7 @@ const fn delivered(is_final: bool) -> Reason {
 
 /// Sends the frame to the pod's node.
 #[inline(always)]
-fn send(ctx: &impl Hook, backend: &Backend) -> Option<Verdict> {
+fn send(ctx: &impl Hook, backend: &BackendEntry) -> Option<Verdict> {
     let start = ctx.data();
     if start + size_of::<Ethernet>() > ctx.data_end() {
         return None;

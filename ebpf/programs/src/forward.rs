@@ -8,7 +8,7 @@
 use herald_ebpf_common::checksum::Change;
 use herald_ebpf_common::parse::of_pieces;
 use herald_ebpf_common::{
-    ALL_ARE_NEW, Address, Backend, DRAINS_ONLY, FragmentKey, Guess, HAS_NEW_PODS, IS_GONE,
+    ALL_ARE_NEW, Address, BackendEntry, DRAINS_ONLY, FragmentKey, Guess, HAS_NEW_PODS, IS_GONE,
     IS_LOCAL, IS_NEW, Link, Mac, PeerKey, REJECT_WHEN_EMPTY, Reason, Remembered, SEEKS, SourceKey,
     WHOLE_SOURCE,
 };
@@ -185,7 +185,7 @@ pub fn send(
     ctx: &impl Hook,
     l3: usize,
     is_v4: bool,
-    backend: &Backend,
+    backend: &BackendEntry,
     own: &Link,
     reason: Reason,
 ) -> Verdict {

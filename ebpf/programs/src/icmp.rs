@@ -2,7 +2,7 @@
 //! discovery would stall the flow; an echo request is answered by the holder.
 
 use herald_ebpf_common::checksum::Change;
-use herald_ebpf_common::{Address, Backend, IS_LOCAL, Reason, ServiceKey, mapped, protocol};
+use herald_ebpf_common::{Address, BackendEntry, IS_LOCAL, Reason, ServiceKey, mapped, protocol};
 
 use crate::choose::{self, Asked};
 use crate::deliver::{self, changed};
@@ -164,7 +164,7 @@ fn error(ctx: &impl Hook, quote: &Quote) -> Verdict {
 /// quoted: a stack or a filter that verifies it would take the error for a forged one. Not so
 /// SCTP's: it covers the whole packet, of which only a part is quoted, so no receiver checks it.
 #[inline(always)]
-fn rewrite(ctx: &impl Hook, quote: &Quote, backend: &Backend) -> Option<()> {
+fn rewrite(ctx: &impl Hook, quote: &Quote, backend: &BackendEntry) -> Option<()> {
     let (vip_port_be, port_be) = (quote.asked.key.port_be, backend.port_be);
     let icmp = at_variable::<Icmp>(ctx, quote.l4)?;
     let ports = at_variable::<Ports>(ctx, quote.ports)?;

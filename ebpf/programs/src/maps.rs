@@ -13,9 +13,9 @@ use herald_ebpf_common::parse::words;
 use herald_ebpf_common::reason::REASONS as REASON_COUNT;
 use herald_ebpf_common::sample::{Counted, RING, Sampler};
 use herald_ebpf_common::{
-    Address, Backend, FlowKey, FragmentKey, GUESSES, Guess, HeldBackKey, INSIDE, Link, Node, Peer,
-    PeerKey, Reason, Remembered, ReverseKey, ReverseValue, ServiceKey, ServiceKey4, ServiceTable,
-    SourceKey, VIP_BUCKETS, VipKey, VipState, WHOLE_SOURCE, capacity,
+    Address, BackendEntry, FlowKey, FragmentKey, GUESSES, Guess, HeldBackKey, INSIDE, Link, Node,
+    Peer, PeerKey, Reason, Remembered, ReverseKey, ReverseValue, ServiceKey, ServiceKey4,
+    ServiceTable, SourceKey, VIP_BUCKETS, VipKey, VipState, WHOLE_SOURCE, capacity,
 };
 
 use crate::elements::Elements;
@@ -86,7 +86,7 @@ pub static FALLBACK: HashMap<ServiceKey, ReverseValue> =
 pub static SOURCES: LpmTrie<[u32; 5], u32> = LpmTrie::pinned(capacity::SOURCES, BPF_F_NO_PREALLOC);
 
 #[map]
-pub static BACKENDS: Array<Backend> = Array::pinned(capacity::BACKENDS, 0);
+pub static BACKENDS: Array<BackendEntry> = Array::pinned(capacity::BACKENDS, 0);
 
 /// What clients know each of them as, see [`SEVERAL`].
 #[map]

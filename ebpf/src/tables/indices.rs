@@ -5,8 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use herald_ebpf_common::{
-    BACKENDS, Backend as Entry, HAS_SEVERAL_NAMES, IS_GONE, IS_NEW, ReverseValue4, SEVERAL,
-    ServiceKey,
+    BACKENDS, BackendEntry, HAS_SEVERAL_NAMES, IS_GONE, IS_NEW, ReverseValue4, SEVERAL, ServiceKey,
 };
 
 use crate::picture::Backend;
@@ -36,7 +35,7 @@ struct Index {
 /// What is to be written for backends, by their indices.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
-    pub entries: Vec<(u16, Entry)>,
+    pub entries: Vec<(u16, BackendEntry)>,
     /// Of the array `NAMES`.
     pub names: Vec<(u16, u64)>,
 }
@@ -53,7 +52,12 @@ pub(super) struct User<'a> {
 impl Indices {
     /// Takes over an entry that a service names. Whether that is the backend's index: two of one backend could
     /// not be told apart later, so the second is let go.
-    pub fn adopt(&mut self, number: u16, (entry, name): (&Entry, u64), now: Duration) -> bool {
+    pub fn adopt(
+        &mut self,
+        number: u16,
+        (entry, name): (&BackendEntry, u64),
+        now: Duration,
+    ) -> bool {
         self.used.insert(number);
         // It is over, as far as the next update knows.
         let new_until = (entry.flags & IS_NEW != 0).then_some(now);
@@ -149,7 +153,7 @@ impl Indices {
     }
 
     /// Takes a service's backends from it; the entries of those that are gone now.
-    pub fn release(&mut self, members: impl Iterator<Item = Backend>) -> Vec<(u16, Entry)> {
+    pub fn release(&mut self, members: impl Iterator<Item = Backend>) -> Vec<(u16, BackendEntry)> {
         let mut gone = Vec::new();
         for backend in members {
             let Some(index) = self.backends.get_mut(&backend) else { continue };
@@ -159,7 +163,7 @@ impl Indices {
                 self.backends.remove(&backend);
                 self.freed.push(number);
                 let entry = backend.entry();
-                gone.push((number, Entry { flags: entry.flags | IS_GONE, ..entry }));
+                gone.push((number, BackendEntry { flags: entry.flags | IS_GONE, ..entry }));
             }
         }
         gone
@@ -174,11 +178,11 @@ impl Indices {
 }
 
 impl Index {
-    fn entry(&self, backend: &Backend) -> Entry {
+    fn entry(&self, backend: &Backend) -> BackendEntry {
         let entry = backend.entry();
         let new = if self.new_until.is_some() { IS_NEW } else { 0 };
         let names = if self.name == SEVERAL { HAS_SEVERAL_NAMES } else { 0 };
-        Entry { flags: entry.flags | new | names, ..entry }
+        BackendEntry { flags: entry.flags | new | names, ..entry }
     }
 }
 

@@ -48,7 +48,7 @@ fn draining(backends: &[u16]) -> Policy {
 struct Maps {
     tables: Option<Tables>,
     services: BTreeMap<ServiceKey, ServiceTable>,
-    backends: BTreeMap<u16, Entry>,
+    backends: BTreeMap<u16, BackendEntry>,
     names: BTreeMap<u16, u64>,
 }
 

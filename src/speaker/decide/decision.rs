@@ -13,10 +13,10 @@ use super::paths::PathTest;
 use crate::allocator::{Assignment, Plan};
 use crate::desired::Vip;
 use crate::facts::Facts;
+use crate::interfaces::mode_fallback::Unreached;
+use crate::interfaces::mode_rollout::Published;
 use crate::observed::ServiceName;
 use crate::shared::Shared;
-use crate::speaker::step_down::Unreached;
-use crate::speaker::turns::Published;
 use crate::tenancy::Denials;
 
 /// Everything to be done.

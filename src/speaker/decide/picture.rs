@@ -16,7 +16,7 @@ use ipnetwork::IpNetwork;
 
 use super::knowledge::{ByVip, Database, Knowledge};
 use crate::allocator::AT_NODES;
-use crate::desired::{Backend as Endpoint, Topology, Unused, Vip};
+use crate::desired::{Candidate, Topology, Unused, Vip};
 use crate::facts::{Facts, Forwarding, Interface};
 use crate::observed::{Protocol, Service, SessionAffinity, TrafficPolicy};
 
@@ -113,7 +113,7 @@ impl Ports {
         let mut taken = BTreeSet::new();
         for service in wanted.services.iter().filter_map(|it| known.observed.services.get(it)) {
             for port in &service.ports {
-                let is_of_port = |it: &&Endpoint| {
+                let is_of_port = |it: &&Candidate| {
                     it.service == service.name
                         && (it.port, it.protocol) == (port.port, port.protocol)
                 };
@@ -123,7 +123,7 @@ impl Ports {
                 if !taken.insert(key) {
                     continue;
                 }
-                let backends: Vec<&Endpoint> = wanted.backends.iter().filter(is_of_port).collect();
+                let backends: Vec<&Candidate> = wanted.backends.iter().filter(is_of_port).collect();
                 let (set, mut policy) = behind(known.me, service, &backends);
                 if backends.is_empty() && wanted.proxied.contains(&service.name) {
                     policy.empty = WhenEmpty::Pass;
@@ -138,7 +138,11 @@ impl Ports {
 }
 
 /// The backends for new flows of a port, and its policy.
-fn behind(me: &NodeName, service: &Service, backends: &[&Endpoint]) -> (BTreeSet<Backend>, Policy) {
+fn behind(
+    me: &NodeName,
+    service: &Service,
+    backends: &[&Candidate],
+) -> (BTreeSet<Backend>, Policy) {
     let mut set = BTreeSet::new();
     let mut policy = Policy {
         affinity: match service.session_affinity {
@@ -161,9 +165,9 @@ fn behind(me: &NodeName, service: &Service, backends: &[&Endpoint]) -> (BTreeSet
         policy.empty = WhenEmpty::Reject;
     }
     let counts =
-        |it: &Endpoint| policy.locality == Locality::Cluster || it.node.as_ref() == Some(me);
+        |it: &Candidate| policy.locality == Locality::Cluster || it.node.as_ref() == Some(me);
     // kube-proxy gets to those on other nodes.
-    let is_ready = |it: &&&Endpoint| it.target.is_ok() || it.target == Err(Unused::OnOtherNode);
+    let is_ready = |it: &&&Candidate| it.target.is_ok() || it.target == Err(Unused::OnOtherNode);
     let is_any_ready = backends.iter().filter(is_ready).any(|it| counts(it));
     for backend in backends {
         let is_local = backend.node.as_ref() == Some(me);
@@ -188,7 +192,7 @@ fn behind(me: &NodeName, service: &Service, backends: &[&Endpoint]) -> (BTreeSet
 
 /// Whether a backend without new flows keeps those that it has. A UDP flow has no end for which a pod that does
 /// not serve could wait: its packets would be lost.
-fn keeps_flows(backend: &Endpoint) -> bool {
+fn keeps_flows(backend: &Candidate) -> bool {
     backend.protocol != Protocol::Udp || backend.target != Err(Unused::NotReady)
 }
 

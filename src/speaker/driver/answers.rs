@@ -8,15 +8,15 @@ use std::time::Duration;
 use herald_leader_election::{ClaimKey, MoveRefusal, NodeName, Refusal, View, clock};
 
 use super::Driver;
-use crate::kubernetes::lease::wait_reason::{Wait, WaitReason};
+use crate::election::start::Leases;
 use crate::reason::Reason;
-use crate::speaker::api_reports::ApiReports;
-use crate::speaker::build_status::{self, Material, report};
-use crate::speaker::details::details;
-use crate::speaker::flows::NameSources;
-use crate::speaker::socket::{Answer, Ask, Health, Reply};
-use crate::speaker::start_election::Leases;
+use crate::serve::socket::{Answer, Ask, Health, Reply};
+use crate::speaker::report::api_reports::ApiReports;
+use crate::speaker::report::build_status::{self, Material, report};
+use crate::speaker::report::details::details;
+use crate::speaker::report::flows::NameSources;
 use crate::status::Report;
+use crate::status::wait_reason::{Wait, WaitReason};
 use crate::{desired, dhcp, node_addresses};
 
 impl Driver {

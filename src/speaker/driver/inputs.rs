@@ -12,7 +12,7 @@ use herald_announcer::{
 use herald_leader_election::{BootTime, Handle, View};
 use tokio::sync::watch;
 
-use crate::kubernetes::lease::permission::Permission;
+use crate::election::lease::permission::Permission;
 use crate::source::Snapshot;
 
 /// The channels.

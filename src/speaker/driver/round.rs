@@ -10,13 +10,15 @@ use herald_leader_election::{BootTime, ClaimKey, View, Wanted, clock, placement}
 
 use super::Driver;
 use super::inputs::Latest;
+use crate::election::start::Leases;
+use crate::election::urgent_claims::UrgentChanges;
+use crate::election::voters;
+use crate::interfaces::mode_fallback;
+use crate::interfaces::mode_rollout::Own;
 use crate::source::Snapshot;
 use crate::speaker::decide::{Database, Decision, Knowledge, PathKnowledge, Ports, Told, decide};
-use crate::speaker::node_events::DataPlaneState;
-use crate::speaker::start_election::Leases;
-use crate::speaker::turns::Own;
-use crate::speaker::urgent::UrgentChanges;
-use crate::speaker::{schedule, step_down, voters};
+use crate::speaker::driver::schedule;
+use crate::speaker::report::node_events::DataPlaneState;
 use crate::status::KernelRefusal;
 
 impl Driver {
@@ -109,7 +111,7 @@ impl Driver {
     /// Has interfaces try the wanted mode again that other nodes' tests took it from.
     fn recover(&mut self, now: BootTime) {
         let reasons = self.parts.interfaces.reasons().into_iter();
-        let lost = reasons.filter(|(_, reason)| step_down::is_by_tests(*reason));
+        let lost = reasons.filter(|(_, reason)| mode_fallback::is_by_tests(*reason));
         for name in self.recovery.follow(&lost.map(|(name, _)| name).collect(), now) {
             match self.parts.interfaces.retry_native(Some(&name)) {
                 Ok(()) => tracing::info!(interface = name, "the wanted mode is to be tried again"),

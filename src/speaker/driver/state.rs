@@ -7,14 +7,14 @@ use std::time::Duration;
 use herald_announcer::Links;
 use herald_leader_election::{BootTime, Wanted};
 
+use crate::election::released_claims::Released;
+use crate::election::urgent_claims::UrgentChanges;
 use crate::facts::Facts;
+use crate::interfaces::gateways::Gateways;
+use crate::interfaces::listening::Listening;
 use crate::node_addresses::Before;
 use crate::shared::Shared;
 use crate::speaker::decide::{Decision, Memory, Put};
-use crate::speaker::gateways::Gateways;
-use crate::speaker::listening::Listening;
-use crate::speaker::released::Released;
-use crate::speaker::urgent::UrgentChanges;
 use crate::status::KernelRefusal;
 
 /// The last round.

@@ -14,7 +14,7 @@ fn a_pod_is_new_to_its_node_for_ten_seconds() {
         let has_some = table.flags & common::HAS_NEW_PODS != 0;
         let is_slow = table.guess == 0 && !backends.is_empty();
         assert_eq!(is_slow, has_some, "the fast path does not look for it");
-        let is_new = |entry: &&Entry| entry.flags & IS_NEW != 0;
+        let is_new = |entry: &&BackendEntry| entry.flags & IS_NEW != 0;
         let new: Vec<_> = maps.backends.values().filter(is_new).map(Backend::of_entry).collect();
         assert_eq!(has_some, !new.is_empty());
         (new, table.flags & common::ALL_ARE_NEW != 0)

@@ -1,12 +1,12 @@
 use herald_leader_election::View;
 
 use super::*;
+use crate::election::records::announced_key;
 use crate::fixture::{VIP, assigned, claimed, links, mac, node, observed, served, view, vip_key};
+use crate::interfaces::mode_fallback::Unreached;
 use crate::speaker::decide::Decision;
 use crate::speaker::decide::PathKnowledge;
 use crate::speaker::decide::tests::{decide, knowledge};
-use crate::speaker::records::announced_key;
-use crate::speaker::step_down::Unreached;
 
 /// When the programs of every node were attached.
 const ATTACHED: u32 = 30;

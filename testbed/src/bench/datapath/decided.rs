@@ -13,13 +13,13 @@ use std::sync::Arc;
 
 use anyhow::{Context, ensure};
 use herald::allocator;
+use herald::election::records;
 use herald::facts::Forwarding;
 use herald::observed::{ALLOCATED_FROM, ASSIGNED};
 use herald::source::{ApiObject, Assembler, FileState, Kind, Snapshot, Tree};
 use herald::speaker::decide::{
     Database, Decision, Knowledge, Memory, PathKnowledge, Ports, Told, decide,
 };
-use herald::speaker::records;
 use herald::tenancy;
 use herald_announcer::{AddressCheck, Link, Links, Liveness, MacAddr};
 use herald_ebpf::Picture;

@@ -30,7 +30,7 @@ const REGULARLY: Duration = Duration::from_secs(3600);
 /// The names of this node's ServiceL2Status objects that may exist, each with the time of its last use
 /// (pure).
 #[derive(Debug, Default)]
-pub(super) struct OwnNames(BTreeMap<String, BootTime>);
+pub(crate) struct OwnNames(BTreeMap<String, BootTime>);
 
 impl OwnNames {
     /// Adds names that are in use now.
@@ -47,7 +47,7 @@ impl OwnNames {
 
 /// What there is in the cluster.
 #[derive(Debug, PartialEq)]
-pub(super) struct Present {
+pub(crate) struct Present {
     nodes: BTreeSet<String>,
     /// Unknown while some cannot be read.
     services: Option<Shared<BTreeMap<ServiceName, Arc<Service>>>>,
@@ -78,13 +78,13 @@ impl Present {
 }
 
 /// MetalLB's objects may lie in the same namespace, under names of its own.
-pub(super) fn is_heralds(name: &str) -> bool {
+pub(crate) fn is_heralds(name: &str) -> bool {
     let is_hash = |it: &str| it.len() == 16 && it.bytes().all(|byte| byte.is_ascii_hexdigit());
     name.starts_with("herald-speaker-") || name.strip_prefix("l2-").is_some_and(is_hash)
 }
 
 /// While this node is the allocator, deletes reports about what is gone. Never returns.
-pub(super) async fn delete(
+pub(crate) async fn delete(
     client: Client,
     namespace: String,
     mut present: watch::Receiver<Option<Present>>,

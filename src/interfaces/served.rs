@@ -1,7 +1,6 @@
 //! Which interfaces are served and how (edge): attaches the programs, falls back to `off` with
 //! the reason, and attaches again where an interface went and came back.
 
-mod choose;
 mod cilium;
 mod filters;
 mod stay_first;
@@ -20,14 +19,13 @@ use herald_ebpf::{
 use herald_leader_election::BootTime;
 
 use crate::facts::Forwarding;
+use crate::interfaces::mode_choice::{Choice, Choices};
+use crate::interfaces::mode_fallback::Unreached;
+use crate::interfaces::uplinks::{self, Uplinks};
 use crate::label::Named;
 use crate::source::Snapshot;
-use crate::speaker::choice::{Choice, Choices};
-use crate::speaker::step_down::Unreached;
-use crate::speaker::uplinks::{self, Uplinks};
 use crate::status::{self, InterfaceReason};
 
-pub use self::choose::choose;
 use self::cilium::{Cilium, Claim};
 use self::filters::Filters;
 

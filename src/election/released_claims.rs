@@ -12,17 +12,17 @@ use herald_leader_election::{ClaimKey, NodeName, View};
 
 /// The last term in which each claim was released.
 #[derive(Debug, Default)]
-pub(super) struct Released(BTreeMap<ClaimKey, u64>);
+pub(crate) struct Released(BTreeMap<ClaimKey, u64>);
 
 impl Released {
     /// Remembers that these claims are released, in the terms of this view.
-    pub(super) fn add(&mut self, keys: &BTreeSet<ClaimKey>, view: &View) {
+    pub(crate) fn add(&mut self, keys: &BTreeSet<ClaimKey>, view: &View) {
         let claims = keys.iter().filter_map(|key| view.claims.get(key));
         self.0.extend(claims.map(|claim| (claim.key, claim.term)));
     }
 
     /// The view in which this node does not hold what it has released.
-    pub(super) fn without(&mut self, me: &NodeName, view: Arc<View>) -> Arc<View> {
+    pub(crate) fn without(&mut self, me: &NodeName, view: Arc<View>) -> Arc<View> {
         self.0.retain(|key, term| view.claims.get(key).is_none_or(|claim| claim.term <= *term));
         let is_held =
             |key: &ClaimKey, term: u64| view.held(me, key).is_some_and(|claim| claim.term == term);

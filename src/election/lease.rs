@@ -19,7 +19,6 @@ pub mod object;
 pub mod permission;
 mod queue;
 mod requests;
-pub mod wait_reason;
 mod watch;
 
 use herald_leader_election::NodeName;

@@ -23,8 +23,8 @@ use crate::kubernetes::writer::{self, Wanted, WriteCounts};
 use crate::observed::Observed;
 use crate::source::Snapshot;
 use crate::speaker::decide::Decision;
-use crate::speaker::node_events::{self, DataPlaneState};
-use crate::speaker::old_reports::{self, OwnNames, Present};
+use crate::speaker::report::node_events::{self, DataPlaneState};
+use crate::speaker::report::old_reports::{self, OwnNames, Present};
 
 /// An API server that works answers a question within this time.
 const FIRST_ANSWER: Duration = Duration::from_millis(500);

@@ -14,11 +14,11 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Since when each address could have another node.
 #[derive(Debug, Default)]
-pub(super) struct Separation(BTreeMap<ClaimKey, BootTime>);
+pub(crate) struct Separation(BTreeMap<ClaimKey, BootTime>);
 
 impl Separation {
     /// The moves to ask for now, of those that would separate addresses.
-    pub(super) fn due(
+    pub(crate) fn due(
         &mut self,
         moves: Vec<(ClaimKey, NodeName)>,
         now: BootTime,
@@ -37,7 +37,7 @@ impl Separation {
     }
 
     /// When the next one is due.
-    pub(super) fn next(&self) -> Option<BootTime> {
+    pub(crate) fn next(&self) -> Option<BootTime> {
         self.0.values().min().map(|since| *since + PATIENCE)
     }
 }

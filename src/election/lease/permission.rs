@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use super::interlock::{self, Answer, Marker, MarkerState, SeenSessions, Session};
 use super::marker::{self, RaftSpeaker};
 use super::object::{self, KIND};
-use super::wait_reason::{Wait, WaitReason};
+use crate::status::wait_reason::{Wait, WaitReason};
 
 /// The longest time that a check may take.
 const LIMIT: Duration = Duration::from_secs(5);

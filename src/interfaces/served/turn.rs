@@ -1,4 +1,4 @@
-//! Interfaces that wait until it is this node's turn to change their mode (edge). [`crate::speaker::turns`]
+//! Interfaces that wait until it is this node's turn to change their mode (edge). [`crate::interfaces::mode_rollout`]
 //! says when that is.
 
 use herald_announcer::Links;

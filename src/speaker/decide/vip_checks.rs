@@ -121,12 +121,12 @@ mod tests {
     use herald_leader_election::View;
 
     use super::*;
+    use crate::election::records::announced_key;
     use crate::facts::Forwarding;
     use crate::fixture::{VIP, assigned, claimed, links, mac, node, observed, view, vip_key};
+    use crate::interfaces::mode_fallback::Unreached;
     use crate::speaker::decide::Decision;
     use crate::speaker::decide::tests::{decide, knowledge};
-    use crate::speaker::records::announced_key;
-    use crate::speaker::step_down::Unreached;
 
     fn decision(me: u8, view: &View, liveness: &[(IpAddr, Liveness)]) -> Decision {
         let interfaces = BTreeMap::from([("eth0".to_owned(), Forwarding::Programs)]);

@@ -10,9 +10,9 @@ use hyper::{Request, StatusCode};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
-use super::text::render;
-use crate::http::{self, Answer, Reused, answered, ask, no_answer, plain};
-use crate::speaker::socket::{Ask, Health, Reply, Request as DriverRequest};
+use crate::metrics::text::render;
+use crate::serve::http::{self, Answer, Reused, answered, ask, no_answer, plain};
+use crate::serve::socket::{Ask, Health, Reply, Request as DriverRequest};
 use crate::status::Report;
 
 /// <https://prometheus.io/docs/specs/om/open_metrics_spec/>, "Protocol Negotiation".
@@ -79,7 +79,7 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::http::{CONNECTIONS, PATIENCE};
+    use crate::serve::http::{CONNECTIONS, PATIENCE};
     use crate::status::fixture;
 
     /// A server whose driver has a session or none.

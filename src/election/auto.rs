@@ -25,13 +25,13 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use super::config::{Config, Election};
-use super::voters;
-use crate::kubernetes::lease::in_force::{self, InForce};
-use crate::kubernetes::lease::permission::Permission;
-use crate::kubernetes::lease::wait_reason::{Wait, WaitReason};
+use crate::election::lease::in_force::{self, InForce};
+use crate::election::lease::permission::Permission;
+use crate::election::voters;
 use crate::private_file;
 use crate::source::Snapshot;
+use crate::speaker::config::{Config, Election};
+use crate::status::wait_reason::{Wait, WaitReason};
 
 /// Where raft begins here. Its usual port is taken on nodes where MetalLB runs.
 const PORT: u16 = 7950;
@@ -53,7 +53,7 @@ const GREETING: &[u8; 20] = b"herald: who is here\n";
 ///
 /// While the API server does not answer, the last raft speaker of this node is followed. Without one,
 /// waits for the API server.
-pub(super) async fn follow(config: &mut Config, client: &Client) {
+pub(crate) async fn follow(config: &mut Config, client: &Client) {
     let is_auto = matches!(config.election, Election::Auto(_));
     if !is_auto && (config.election != Election::Raft || config.raft_port.is_some()) {
         return;
@@ -91,7 +91,7 @@ fn take_over(config: &mut Config, known: InForce) {
 /// # Errors
 ///
 /// If the source's watch ends.
-pub(super) async fn choose(
+pub(crate) async fn choose(
     config: &mut Config,
     client: &Client,
     snapshots: &mut watch::Receiver<Arc<Snapshot>>,
@@ -218,7 +218,7 @@ impl Trial {
 
 /// Ends when `task` does, and also when speakers that elect in another way may announce: after its next
 /// start this one elects as they do.
-pub(super) fn ending_beside_others(
+pub(crate) fn ending_beside_others(
     mut task: JoinHandle<()>,
     mut permission: watch::Receiver<Permission>,
 ) -> JoinHandle<()> {
@@ -244,10 +244,10 @@ pub(super) fn ending_beside_others(
 }
 
 /// The port of this node's last raft speaker: for a start while the API server is away.
-pub(super) struct LastPort(PathBuf);
+pub(crate) struct LastPort(PathBuf);
 
 impl LastPort {
-    pub(super) fn beside_log(state_dir: &Path) -> Self {
+    pub(crate) fn beside_log(state_dir: &Path) -> Self {
         Self(state_dir.join("raft-port"))
     }
 
@@ -256,7 +256,7 @@ impl LastPort {
     }
 
     /// `None` where Leases decide.
-    pub(super) fn write(&self, port: Option<u16>) {
+    pub(crate) fn write(&self, port: Option<u16>) {
         if self.read() == port {
             return;
         }

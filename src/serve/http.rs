@@ -20,7 +20,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{Mutex, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
-use crate::speaker::socket::{Ask, Reply, Request as DriverRequest};
+use crate::serve::socket::{Ask, Reply, Request as DriverRequest};
 
 /// Connections at a time; more wait in the kernel's queue.
 pub const CONNECTIONS: usize = 8;

@@ -19,24 +19,24 @@ use kube::api::ListParams;
 use kube::{Api, Client};
 use tokio::sync::watch;
 
-use crate::kubernetes::lease::permission::{self, Permission};
-use crate::kubernetes::lease::wait_reason::{Wait, WaitReason};
+use crate::election::lease::permission::{self, Permission};
 use crate::private_file;
+use crate::status::wait_reason::{Wait, WaitReason};
 
 /// An API server that takes longer to answer counts as away.
 const LIMIT: Duration = Duration::from_secs(2);
 
 /// The file that says that this node's marker is in the API server.
 #[derive(Clone, Debug)]
-pub(super) struct Note(PathBuf);
+pub(crate) struct Note(PathBuf);
 
 impl Note {
-    pub(super) fn beside_log(state_dir: &Path) -> Self {
+    pub(crate) fn beside_log(state_dir: &Path) -> Self {
         Self(state_dir.join("marker-is-set"))
     }
 
     /// Has to be done before the marker is removed.
-    pub(super) fn remove(&self) -> io::Result<()> {
+    pub(crate) fn remove(&self) -> io::Result<()> {
         private_file::remove(&self.0)
     }
 
@@ -55,7 +55,7 @@ impl Note {
 
     /// Removes the marker of a speaker that has ended, so that speakers by Leases may announce. While
     /// the API server is away the marker stays, and the next speaker here needs no answer.
-    pub(super) async fn remove_with_marker(self, client: Client, namespace: &str, me: &NodeName) {
+    pub(crate) async fn remove_with_marker(self, client: Client, namespace: &str, me: &NodeName) {
         let leases: Api<Lease> = Api::namespaced(client.clone(), namespace);
         let one = ListParams::default().limit(1);
         let answer = tokio::time::timeout(LIMIT, leases.list_metadata(&one)).await;
@@ -74,7 +74,7 @@ impl Note {
 /// What a raft speaker may do, by what `checked` says and by the permission of an earlier speaker. The
 /// task ends if that permission turns out to be gone: then this process must end too, because it may
 /// hold VIPs.
-pub(super) fn follow(
+pub(crate) fn follow(
     note: Note,
     mut checked: watch::Receiver<Permission>,
 ) -> (watch::Receiver<Permission>, impl Future<Output = ()>) {

@@ -11,11 +11,11 @@ use herald_leader_election::{AgreedTiming, BootTime, ClaimKey, Founding, NodeNam
 use crate::allocator::{AT_NODES, Count, Plan};
 use crate::desired::{self, Backend, Vip};
 use crate::facts::Facts;
-use crate::kubernetes::lease::wait_reason::Wait;
 use crate::observed::{IpFamily, Observed, Pool};
 use crate::problem::Problem;
 use crate::source::Outdated;
 use crate::speaker::decide::{Askers, Decision, PathTest, carried};
+use crate::status::wait_reason::Wait;
 use crate::status::{self, ElectionKind, KernelRefusal, StateReason};
 
 /// What a report is made of.

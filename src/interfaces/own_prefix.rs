@@ -17,7 +17,7 @@ use crate::source::Snapshot;
 const HOST: u128 = u64::MAX as u128;
 
 /// The same snapshots, with these ranges in the node's network. Ends when one of the inputs does.
-pub(super) fn follow(
+pub(crate) fn follow(
     mut snapshots: watch::Receiver<Arc<Snapshot>>,
     mut links: watch::Receiver<Arc<Links>>,
     node: String,

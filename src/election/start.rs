@@ -16,19 +16,19 @@ use kube::Client;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::auto_election::LastPort;
-use super::config::{Config, Election, KeySource, Origin};
-use super::earlier_permission::{self, Note};
-use super::election_thread;
-use super::fence::Fences;
-use super::stop_signal::StopSignal;
-use super::voters;
-use crate::kubernetes::lease::health::Health;
-use crate::kubernetes::lease::marker::RaftSpeaker;
-use crate::kubernetes::lease::permission::{Checker, Permission};
-use crate::kubernetes::lease::{self as edge, names};
-use crate::kubernetes::raft_key;
+use crate::election::auto::LastPort;
+use crate::election::earlier_permission::{self, Note};
+use crate::election::fence::Fences;
+use crate::election::lease::health::Health;
+use crate::election::lease::marker::RaftSpeaker;
+use crate::election::lease::permission::{Checker, Permission};
+use crate::election::lease::{self as edge, names};
+use crate::election::raft_key;
+use crate::election::thread;
+use crate::election::voters;
+use crate::process::stop_signal::StopSignal;
 use crate::source::Snapshot;
+use crate::speaker::config::{Config, Election, KeySource, Origin};
 use crate::status;
 
 /// A random text that is new after each start of the machine (random(4)).
@@ -39,7 +39,7 @@ const NETWORK: &str = "/proc/self/ns/net";
 const REMINDER: Duration = Duration::from_secs(10);
 
 /// The nodes that take part in the election.
-pub(super) enum Participants {
+pub(crate) enum Participants {
     /// With raft: the address of each node, the one at which this node listens, and the key that they
     /// share.
     Raft(BTreeMap<NodeName, SocketAddr>, SocketAddr, Option<Key>),
@@ -48,7 +48,7 @@ pub(super) enum Participants {
 }
 
 /// The running election.
-pub(super) struct Started {
+pub(crate) struct Started {
     pub handle: Handle,
     pub task: JoinHandle<Result<(), Error>>,
     /// Reads and writes Leases.
@@ -71,7 +71,7 @@ pub(crate) struct Leases {
 /// # Errors
 ///
 /// The reason.
-pub(super) fn check(config: &Config) -> anyhow::Result<()> {
+pub(crate) fn check(config: &Config) -> anyhow::Result<()> {
     let node = &config.node;
     match config.election {
         Election::Raft => config.timing.map_or(Ok(()), |timing| timing.check())?,
@@ -98,7 +98,7 @@ pub(super) fn check(config: &Config) -> anyhow::Result<()> {
 /// # Errors
 ///
 /// If the key or the log cannot be read, or the port is taken.
-pub(super) fn start(
+pub(crate) fn start(
     config: &Config,
     participants: Participants,
     client: Option<Client>,
@@ -135,7 +135,7 @@ fn start_raft(
         timing: config.timing,
         facts,
     };
-    let thread = election_thread::start()?;
+    let thread = thread::start()?;
     let (handle, task) = {
         let _on_thread = thread.enter();
         herald_leader_election::start_with_key(raft, key, Box::new(fences))
@@ -257,7 +257,7 @@ fn milliseconds(duration: Duration) -> u64 {
 /// # Errors
 ///
 /// If the source's watch ends, or the key cannot be read.
-pub(super) async fn prepare(
+pub(crate) async fn prepare(
     config: &Config,
     client: Option<&Client>,
     snapshots: &mut watch::Receiver<Arc<Snapshot>>,

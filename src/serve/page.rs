@@ -13,9 +13,9 @@ use hyper::{Request, StatusCode, header};
 use serde::Serialize;
 use tokio::sync::mpsc;
 
-use crate::http::{self, Answer, Reused, answered, ask, no_answer, plain};
-use crate::speaker::history::file::history;
-use crate::speaker::socket::{Ask, Reply, Request as DriverRequest};
+use crate::history::file::history;
+use crate::serve::http::{self, Answer, Reused, answered, ask, no_answer, plain};
+use crate::serve::socket::{Ask, Reply, Request as DriverRequest};
 use crate::status::reasons::Explained;
 use crate::status::{HolderRecord, Issue, Recent, Report, issues};
 

@@ -1,0 +1,13 @@
+//! This node's network: which interfaces are served, in which mode, and what else the machine has there. Read
+//! [`served`] first.
+
+pub(crate) mod choose;
+pub(crate) mod gateways;
+pub(crate) mod listening;
+pub mod mode_choice;
+pub(crate) mod mode_fallback;
+pub(crate) mod mode_retry;
+pub mod mode_rollout;
+pub(crate) mod own_prefix;
+pub mod served;
+pub(crate) mod uplinks;
