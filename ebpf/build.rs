@@ -17,7 +17,13 @@ const TARGET: &str = "bpfel-unknown-none";
 
 fn main() {
     let programs = PathBuf::from(env_of("CARGO_MANIFEST_DIR")).join("programs");
-    for path in ["programs/src", "programs/Cargo.toml", "programs/Cargo.lock", "common/src"] {
+    for path in [
+        "programs/src",
+        "programs/Cargo.toml",
+        "programs/Cargo.lock",
+        "common/src",
+        "../src/reasons",
+    ] {
         println!("cargo:rerun-if-changed={path}");
     }
     println!("cargo:rerun-if-env-changed=HERALD_EBPF_OBJECT");

@@ -29,7 +29,7 @@ use self::decide::{Decision, Known, Told, decide};
 use crate::election::fence::Fences;
 use crate::election::thread;
 use crate::process::stop_signal::StopSignal;
-use crate::process::tasks::{open, why};
+use crate::process::tasks::Tasks;
 
 /// What the process must know.
 #[derive(Clone, Debug)]
@@ -65,7 +65,7 @@ const TAKEOVER: Duration = Duration::from_secs(2);
 /// What is missing to start, in one sentence; or the part that failed while running.
 pub async fn run(config: Config) -> anyhow::Result<()> {
     let mut stop = StopSignal::listen()?;
-    let (links, mut links_task) =
+    let (links, links_task) =
         herald_announcer::links::watch().await.context("cannot watch the network interfaces")?;
     let first_links = links.borrow().clone();
     let (me, own) = own_node(&config.nodes, &first_links)?;
@@ -74,13 +74,18 @@ pub async fn run(config: Config) -> anyhow::Result<()> {
         .with_context(|| format!("cannot keep the kernel from answering ARP at {interface}"))?;
     let addresses = OwnAddresses::open()?;
     let deadline = Arc::new(AtomicU64::new(0));
-    let (announcer, mut announcer_task) =
+    let (announcer, announcer_task) =
         Announcer::start(links, Answering::Userspace, Arc::clone(&deadline));
-    let (mut server, mut server_task) = server::watch(SocketAddr::new(own, config.port))?;
+    let (mut server, server_task) = server::watch(SocketAddr::new(own, config.port))?;
     let fences = Fences::new(deadline, None);
     let mac = first_links.by_name.get(&interface).and_then(|link| link.mac);
-    let (election, mut election_task) = elect(&config, &me, own, fences.clone())?;
+    let (election, election_task) = elect(&config, &me, own, fences.clone())?;
     fences.follow(election.view());
+    let mut tasks = Tasks::default();
+    tasks.add("interface watch", links_task);
+    tasks.add("announcer", announcer_task);
+    tasks.add("election", election_task);
+    tasks.add_plain("watch of the API server", server_task);
     tracing::info!(node = %me, interface, "ready to answer for the control plane");
 
     let vips = config.vips.iter().copied().collect();
@@ -114,15 +119,12 @@ pub async fn run(config: Config) -> anyhow::Result<()> {
         let look_at = founding.map(|_| now + LOOK).or(look_at);
         let wait = look_at.map(|at| at.since(now));
         tokio::select! {
-            changed = view.changed() => open("election", changed, &mut election_task).await?,
-            changed = server.changed() => changed.context("nobody looks at the API server")?,
-            () = tokio::time::sleep(wait.unwrap_or_default()), if wait.is_some() => {}
-            () = stop.received() => break,
-            ended = &mut links_task => bail!(why("interface watch", ended)),
-            ended = &mut announcer_task => bail!(why("announcer", ended)),
-            ended = &mut election_task => bail!(why("election", ended)),
-            ended = &mut server_task => bail!("nobody looks at the API server: {ended:?}"),
-        }
+                    changed = view.changed() => tasks.open(changed).await?,
+                    changed = server.changed() => changed.context("nobody looks at the API server")?,
+                    () = tokio::time::sleep(wait.unwrap_or_default()), if wait.is_some() => {}
+                    () = stop.received() => break,
+        error = tasks.ended() => return Err(error),
+                }
     }
     host.leave(&election, &me).await
 }

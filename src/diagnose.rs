@@ -57,7 +57,6 @@ pub enum Connected {
 pub struct Diagnosis {
     /// The Service, as `namespace/name`.
     pub service: String,
-    /// Its addresses.
     pub addresses: Vec<IpAddr>,
     /// What stops clients, in the order in which their packets meet it. Empty: nothing that can be
     /// seen from here.

@@ -2,6 +2,7 @@
 //! holds what is decided in the crate `herald-leader-election`. Read [`start`] first.
 
 pub(crate) mod auto;
+mod config;
 pub(crate) mod earlier_permission;
 pub(crate) mod fence;
 pub mod lease;
@@ -13,3 +14,5 @@ pub(crate) mod start;
 pub(crate) mod thread;
 pub(crate) mod urgent_claims;
 pub(crate) mod voters;
+
+pub use self::config::{Config, Election, KeySource};

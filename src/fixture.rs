@@ -152,7 +152,6 @@ pub fn view(me: u8) -> View {
     }
 }
 
-/// The Service's assignment.
 pub fn assignments() -> BTreeMap<ServiceName, Assignment> {
     let assignment = Assignment { pool: "first".into(), addresses: vec![VIP.into()] };
     BTreeMap::from([(service_name(), assignment)])
@@ -172,7 +171,6 @@ pub fn claimed(mut view: View, key: ClaimKey, n: u8) -> View {
     view
 }
 
-/// The VIP's claim key.
 pub fn vip_key() -> ClaimKey {
     ClaimKey::Vip(IpAddr::from(VIP))
 }

@@ -2,6 +2,7 @@
 //! [`served`] first.
 
 pub(crate) mod choose;
+mod config;
 pub(crate) mod gateways;
 pub(crate) mod listening;
 pub mod mode_choice;
@@ -11,3 +12,5 @@ pub mod mode_rollout;
 pub(crate) mod own_prefix;
 pub mod served;
 pub(crate) mod uplinks;
+
+pub use self::config::Config;

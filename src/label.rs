@@ -4,62 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A value that programs know by a fixed name.
-pub trait Label: Copy + PartialEq + fmt::Debug + 'static {
-    /// Every value there is.
-    const ALL: &'static [Self];
-
-    /// The fixed name.
-    fn label(self) -> &'static str;
-}
-
-/// Defines an enum whose variants have labels: `ALL`, `label()`, and what is printed.
-macro_rules! labels {
-    (
-        $(#[$outer:meta])*
-        pub enum $name:ident { $($(#[doc = $doc:literal])+ $variant:ident = $label:literal,)* }
-    ) => {
-        $(#[$outer])*
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub enum $name {
-            $($(#[doc = $doc])+ $variant,)*
-        }
-
-        impl $name {
-            /// Every value there is.
-            pub const ALL: &'static [Self] = &[$(Self::$variant),*];
-
-            /// The fixed name in reports, metrics and logs.
-            pub const fn label(self) -> &'static str {
-                match self {
-                    $(Self::$variant => $label,)*
-                }
-            }
-        }
-
-        impl $crate::label::Label for $name {
-            const ALL: &'static [Self] = Self::ALL;
-
-            fn label(self) -> &'static str {
-                Self::label(self)
-            }
-        }
-
-        impl std::fmt::Display for $name {
-            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str(self.label())
-            }
-        }
-
-        impl serde::Serialize for $name {
-            fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                serializer.serialize_str(self.label())
-            }
-        }
-    };
-}
-
-pub(crate) use labels;
+pub use herald_reasons::{Label, labels};
 
 /// A value in a report. Another version of Herald may have written a label that this one does not
 /// know; it is kept as it is.
@@ -130,7 +75,6 @@ mod tests {
     use super::*;
 
     labels! {
-        /// A lamp.
         pub enum Lamp {
             /// Gives light.
             On = "on",

@@ -1,15 +1,24 @@
 //! Herald: a load balancer for bare-metal Kubernetes on a local network.
 //!
-//! Data goes one way, and a module imports only from earlier ones:
+//! Data goes one way. A module imports only from those that this list names before it:
 //!
-//! [`source`] reads what the cluster looks like ([`observed`]); [`allocator`] gives Services their
-//! addresses, [`dhcp`] those of the network's own server, and [`node_addresses`] those of the nodes
-//! where there is no pool; [`tenancy`] keeps Services from harming others; [`desired`] says who may hold
-//! an address and where its traffic goes; the election (crate `herald-leader-election`) says who holds
-//! it; [`speaker`] makes the link (crate `herald-announcer`) and the kernel (crate `herald-ebpf`) follow;
-//! [`status`] tells; [`diagnose`] says why clients do not reach a Service.
-//!
-//! [`control_plane`] is a process of its own, which gives the API servers an address.
+//! - [`shared`], [`label`], [`reason`], [`private_file`], [`process`]: what all may use.
+//! - [`api`], [`observed`], [`problem`], [`source`]: what the cluster looks like.
+//! - [`facts`]: what nodes say of themselves.
+//! - [`allocator`], [`dhcp`], [`node_addresses`]: addresses from pools, from the network's server, of the nodes.
+//! - [`tenancy`]: keeps Services from harming others.
+//! - [`desired`]: who may hold an address, and where its traffic goes.
+//! - [`status`], [`metrics`], [`history`], [`diagnose`]: what is told, and in which words.
+//! - [`kubernetes`]: writes to the API server.
+//! - [`election`], [`interfaces`], [`serve`]: the parts of a speaker, each with its configuration.
+//! - [`speaker`]: decides, makes the link and the kernel follow, and reports.
+//! - [`control_plane`]: a process of its own, which gives the API servers an address.
+//! - [`cli`]: the commands.
+
+#![allow(
+    missing_docs,
+    reason = "the library of one program: a comment that restates a name helps nobody"
+)]
 
 pub mod allocator;
 pub mod api;
@@ -35,6 +44,8 @@ mod private_file;
 pub mod problem;
 mod process;
 pub mod reason;
+#[cfg(test)]
+mod reference;
 pub mod serve;
 pub mod shared;
 pub mod source;

@@ -1,19 +1,8 @@
-//! Named reasons: one recipe for every "why not".
-//!
-//! A reason is one variant of an enum. It has a label for programs, a sentence that says what it
-//! means, and a remedy where somebody can do something about it. Status, metrics, Events and the
-//! documentation take all three from here. [`crate::status::reasons`] lists every reason there is.
+//! Reasons within other sentences. The crate `herald-reasons` says what a reason is.
 
-use crate::label::Label;
+pub use herald_reasons::{Reason, reasons};
 
-/// Why something is not as somebody may expect.
-pub trait Reason: Label {
-    /// What it means.
-    fn sentence(self) -> &'static str;
-
-    /// What to do about it, if anything.
-    fn remedy(self) -> Option<&'static str>;
-
+pub trait Clause: Reason {
     /// The sentence as a part of another one: `because ...`.
     fn clause(self) -> String {
         let sentence = self.sentence().trim_end_matches('.');
@@ -28,67 +17,7 @@ pub trait Reason: Label {
     }
 }
 
-/// Defines an enum of reasons. The documentation of a variant is its sentence, which people read in
-/// `herald status`; the text behind `=>` is its remedy.
-macro_rules! reasons {
-    (
-        $(#[$outer:meta])*
-        pub enum $name:ident {
-            $($(#[doc = $doc:literal])+ $variant:ident = $label:literal $(=> $remedy:literal)?,)*
-        }
-    ) => {
-        $crate::label::labels! {
-            $(#[$outer])*
-            pub enum $name { $($(#[doc = $doc])+ $variant = $label,)* }
-        }
-
-        impl $crate::reason::Reason for $name {
-            fn sentence(self) -> &'static str {
-                match self {
-                    $(Self::$variant => concat!($($doc),+).trim_ascii_start(),)*
-                }
-            }
-
-            fn remedy(self) -> Option<&'static str> {
-                match self {
-                    $(Self::$variant => [$($remedy)?].first().copied(),)*
-                }
-            }
-        }
-    };
-}
-
-pub(crate) use reasons;
-
-/// Gives the reasons of another crate their words. The enum and its labels stay there; a variant
-/// without words does not compile.
-macro_rules! words {
-    ($name:ident { $($variant:ident: $sentence:literal $(=> $remedy:literal)?,)* }) => {
-        impl $crate::label::Label for $name {
-            const ALL: &'static [Self] = &[$(Self::$variant),*];
-
-            fn label(self) -> &'static str {
-                Self::label(self)
-            }
-        }
-
-        impl $crate::reason::Reason for $name {
-            fn sentence(self) -> &'static str {
-                match self {
-                    $(Self::$variant => $sentence,)*
-                }
-            }
-
-            fn remedy(self) -> Option<&'static str> {
-                match self {
-                    $(Self::$variant => [$($remedy)?].first().copied(),)*
-                }
-            }
-        }
-    };
-}
-
-pub(crate) use words;
+impl<R: Reason> Clause for R {}
 
 #[cfg(test)]
 mod tests {

@@ -5,7 +5,6 @@
 //! socket and as metrics, and the commands read it back into the same types. Read `report` for its
 //! shape, `issues` for what counts as wrong, and `text` for what people see.
 
-mod announcer_reasons;
 mod details;
 mod diagnosis_reasons;
 #[cfg(test)]
@@ -17,9 +16,6 @@ mod history;
 mod history_table;
 mod issues;
 mod labels;
-mod move_reasons;
-mod packet_reasons;
-mod path_reasons;
 mod peer_reasons;
 pub mod reasons;
 mod report;

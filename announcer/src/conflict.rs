@@ -33,8 +33,8 @@ use std::time::Duration;
 
 use crate::burst::Key;
 use crate::claim::{Claim, Form};
-use crate::reasons::reasons;
 use crate::wire::MacAddr;
+use herald_reasons::reasons;
 
 /// All times of the schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

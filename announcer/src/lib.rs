@@ -41,7 +41,6 @@ mod path_message;
 pub mod path_prober;
 pub mod probe;
 pub mod question;
-mod reasons;
 mod reports;
 pub mod responder;
 pub mod socket;

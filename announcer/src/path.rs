@@ -16,8 +16,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use crate::reasons::reasons;
 use crate::wire::{MacAddr, ethernet};
+use herald_reasons::reasons;
 
 /// The address that is asked, of the network for documentation (RFC 5737): nobody has it, and no host
 /// sends anything there by itself.
@@ -91,19 +91,34 @@ impl Path {
 reasons! {
     /// What is wrong with the packets through a node. The last ones need the strongest remedy.
     pub enum PathFault {
-        /// The node sends packets on, but nobody receives its own answers: a firewall, for example.
-        NoAnswer = "test_not_answered",
-        /// Datagrams come through, but the third node's connection does not stand: something on the
-        /// way drops the client's half of it.
-        ConnectionsRefused = "connections_refused",
-        /// Nothing comes back.
-        Silent = "nothing_comes_back",
-        /// The node answers, but what it is to send on does not arrive.
+        /// The node sends test packets on, but its answers do not arrive. So the way of replies cannot be
+        /// tested.
+        NoAnswer = "test_not_answered"
+            => "Let UDP port 7947 pass between the nodes: a firewall on the node drops it, or another \
+                program uses it. If clients get no answers either, the network refuses replies from VIPs: \
+                use --datapath own-pods.",
+        /// Datagrams through the node are answered, but no TCP connection to another node's pods comes
+        /// about: a stateful firewall on the way, such as that of a hypervisor, sees only the client's half
+        /// of it and drops it.
+        ConnectionsRefused = "connections_refused"
+            => "Use --datapath own-pods on all nodes, or have that firewall let invalid packets pass.",
+        /// No test packet through the node comes back: a firewall drops UDP port 7947, the network or the
+        /// driver loses what the node sends, or the network takes from each machine only what has its own
+        /// address.
+        Silent = "nothing_comes_back"
+            => "Let UDP port 7947 pass between the nodes, and see whether they reach each other. Where \
+                sources are filtered, use --datapath own-pods.",
+        /// The node answers test packets, but those that it is to send on to another node get lost.
         NotForwarded = "not_forwarded",
-        /// What the node sends on arrives, but not the reply of another node.
-        RepliesRefused = "replies_refused",
-        /// The node's replies have its own address instead of the one that was asked.
-        NotRestored = "replies_not_restored",
+        /// The node sends test packets on, but the reply of another node does not arrive: that node does
+        /// not answer, or the network delivers replies only from the machine that was asked.
+        RepliesRefused = "replies_refused"
+            => "Let UDP port 7947 pass between the nodes. If clients are not answered either, use \
+                --datapath own-pods on all nodes.",
+        /// The node's replies have its own address instead of the one that was asked: Herald's program at
+        /// the interface's exit does not see them.
+        NotRestored = "replies_not_restored"
+            => "Look for another program there: `bpftool net`.",
     }
 }
 

@@ -10,12 +10,12 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
-use crate::reasons::reasons;
 use crate::wire::ndp::ALL_NODES;
 use crate::wire::{
     Arp, Ethernet, MacAddr, Ndp, NeighbourAdvertisement, NeighbourSolicitation, Operation,
     ParseReason, ethernet, solicited_node,
 };
+use herald_reasons::reasons;
 
 /// This machine on the link that received the frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -62,25 +62,32 @@ pub enum MoveRefusal {
     NobodyVotes,
 }
 
-/// A [`MoveRefusal`] without what it is about.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MoveReason {
-    /// Nobody holds the key.
-    NotHeld,
-    /// The node already holds the key.
-    AlreadyThere,
-    /// No speaker of that name was ever seen.
-    UnknownNode,
-    /// The node's session has ended.
-    NoSession,
-    /// The node is being drained, or about to stop.
-    Drained,
-    /// The node may not hold the key.
-    NotEligible,
-    /// There is a leader.
-    HasLeader,
-    /// The API server decides.
-    NobodyVotes,
+herald_reasons::reasons! {
+    /// A [`MoveRefusal`] without what it is about.
+    pub enum MoveReason {
+        /// No node holds the VIP, so no node can hand it over.
+        NotHeld = "not_held"
+            => "Run `herald status`: it says why no node holds the VIP.",
+        /// The node holds the VIP already.
+        AlreadyThere = "already_there",
+        /// No speaker of that name was ever seen.
+        UnknownNode = "unknown_node"
+            => "Run `herald status` for the names of the nodes.",
+        /// The speaker on the node does not run, or the others do not reach it.
+        NoSession = "no_session"
+            => "Look at the log of the speaker on that node.",
+        /// The node is drained, or its speaker is about to end.
+        Drained = "drained"
+            => "Run `herald undrain NODE` if the work on the node is done.",
+        /// The node may not hold the VIP.
+        NotEligible = "not_eligible"
+            => "Run `herald status`: it says why not.",
+        /// The speakers have a leader, so there is nothing to recover.
+        HasLeader = "has_leader",
+        /// The API server decides which node answers, and no speaker votes.
+        NobodyVotes = "nobody_votes"
+            => "Bring the API server back.",
+    }
 }
 
 impl MoveRefusal {
@@ -95,22 +102,6 @@ impl MoveRefusal {
             Self::NotEligible { .. } => MoveReason::NotEligible,
             Self::HasLeader { .. } => MoveReason::HasLeader,
             Self::NobodyVotes => MoveReason::NobodyVotes,
-        }
-    }
-}
-
-impl MoveReason {
-    /// A fixed label for answers and logs.
-    pub const fn label(self) -> &'static str {
-        match self {
-            Self::NotHeld => "not_held",
-            Self::AlreadyThere => "already_there",
-            Self::UnknownNode => "unknown_node",
-            Self::NoSession => "no_session",
-            Self::Drained => "drained",
-            Self::NotEligible => "not_eligible",
-            Self::HasLeader => "has_leader",
-            Self::NobodyVotes => "nobody_votes",
         }
     }
 }

@@ -6,79 +6,60 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Why something was refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Refusal {
-    /// The sender is neither a node of the source nor a member, or it is this node itself.
-    UnknownSender,
-    /// Greeting from another cluster.
-    ForeignCluster,
-    /// The bytes are no frame.
-    Malformed,
-    /// A frame of a kind that this version does not know: a newer version sent it.
-    UnknownFrame,
-    /// A term or position of zero where there is none, or beyond reason.
-    NumberOutOfRange,
-    /// Parts that do not belong to this kind of message, or are missing.
-    PartsMismatch,
-    /// Entries with gaps, or with terms that shrink or exceed the message's.
-    BadEntries,
-    /// Says more is decided than this node's log holds (a lost state directory does this).
-    CommitBeyondLog,
-    /// Contradicts what this node knows to be decided.
-    ContradictsDecided,
-    /// A snapshot with other members than its state, without this node, or one that cannot be read.
-    BadSnapshot,
-    /// A command only the leader may propose, or one in another node's name.
-    ForeignCommand,
-    /// The replicated state is at its bounds and took no more.
-    StateFull,
-    /// A greeting where there can be none.
-    UnexpectedHello,
-    /// The other side of a connection has another key, or none.
-    WrongKey,
-    /// Another node answered than the one that was meant.
-    WrongPeer,
-    /// Bytes that were not sealed in this place of this connection: replayed, changed or made up.
-    Unauthentic,
-    /// More bytes than are allowed there.
-    Oversized,
-    /// A connection without a `Hello` in time.
-    HandshakeTimeout,
-    /// More unidentified connections at once than are accepted.
-    TooManyCallers,
-    /// A second process under the name of one that is connected.
-    DuplicateName,
-    /// A speaker that cannot take part in the version of the protocol that is in force here.
-    OtherVersion,
-}
-
-impl Refusal {
-    /// A fixed label for metrics and logs.
-    pub fn label(self) -> &'static str {
-        match self {
-            Self::UnknownSender => "unknown_sender",
-            Self::ForeignCluster => "foreign_cluster",
-            Self::Malformed => "malformed",
-            Self::UnknownFrame => "unknown_frame",
-            Self::NumberOutOfRange => "number_out_of_range",
-            Self::PartsMismatch => "parts_mismatch",
-            Self::BadEntries => "bad_entries",
-            Self::CommitBeyondLog => "commit_beyond_log",
-            Self::ContradictsDecided => "contradicts_decided",
-            Self::BadSnapshot => "bad_snapshot",
-            Self::ForeignCommand => "foreign_command",
-            Self::StateFull => "state_full",
-            Self::UnexpectedHello => "unexpected_hello",
-            Self::WrongKey => "wrong_key",
-            Self::WrongPeer => "wrong_peer",
-            Self::Unauthentic => "unauthentic",
-            Self::Oversized => "oversized",
-            Self::HandshakeTimeout => "handshake_timeout",
-            Self::TooManyCallers => "too_many_callers",
-            Self::DuplicateName => "duplicate_name",
-            Self::OtherVersion => "other_version",
-        }
+herald_reasons::reasons! {
+    /// Why something was refused.
+    pub enum Refusal {
+        /// The sender is neither a member nor a Node here, or it is this node itself.
+        UnknownSender = "unknown_sender"
+            => "Create its Node, or stop that speaker.",
+        /// The sender belongs to another cluster: its --voters are others than here.
+        ForeignCluster = "foreign_cluster"
+            => "Use the same --voters on all speakers of a cluster.",
+        /// The bytes are not a message of a speaker.
+        Malformed = "malformed"
+            => "Look for another program that connects to the speakers' port.",
+        /// The sender's version of Herald knows a message that this one does not know.
+        UnknownFrame = "unknown_frame"
+            => "Run the same version on all nodes.",
+        /// A number in the message cannot be true.
+        NumberOutOfRange = "number_out_of_range",
+        /// Parts of the message are missing, or do not belong to its kind.
+        PartsMismatch = "parts_mismatch",
+        /// The log entries in the message have gaps or wrong terms.
+        BadEntries = "bad_entries",
+        /// The sender expects log entries that this node does not have: a state directory was lost, or is
+        /// an old copy.
+        CommitBeyondLog = "commit_beyond_log",
+        /// The message contradicts what this node knows to be decided.
+        ContradictsDecided = "contradicts_decided",
+        /// The snapshot cannot be read, or its members are not those of its state.
+        BadSnapshot = "bad_snapshot",
+        /// The command is one that only the leader or another node may propose.
+        ForeignCommand = "foreign_command",
+        /// The shared state is full and took no more.
+        StateFull = "state_full",
+        /// The sender introduced itself a second time.
+        UnexpectedHello = "unexpected_hello",
+        /// The other speaker has another key, or none.
+        WrongKey = "wrong_key"
+            => "Use the same --key-file on all speakers.",
+        /// Another node answered than the one that was called.
+        WrongPeer = "wrong_peer"
+            => "Check the addresses of the Nodes.",
+        /// The bytes were changed, repeated or made up on their way.
+        Unauthentic = "unauthentic",
+        /// The message is larger than is allowed.
+        Oversized = "oversized",
+        /// The other side did not say in time who it is.
+        HandshakeTimeout = "handshake_timeout",
+        /// Too many connections at once had not said who they are.
+        TooManyCallers = "too_many_callers",
+        /// A second speaker uses the name of one that is connected.
+        DuplicateName = "duplicate_name"
+            => "Give each speaker its own --node-name.",
+        /// The sender's version of Herald cannot take part in this cluster any more, or not yet.
+        OtherVersion = "other_version"
+            => "Run the newest version that any speaker of the cluster runs on all nodes.",
     }
 }
 

@@ -164,7 +164,7 @@ impl<'a> AddressSpace<'a> {
         family: IpFamily,
     ) -> Option<IpAddr> {
         let shared = self.next_shared(service, pool, family);
-        if shared.is_some() && pool.kind == PoolKind::Cilium {
+        if shared.is_some() && pool.kind.rules().shares_first {
             return shared;
         }
         let free = self.next_free(pool, family);
@@ -180,9 +180,9 @@ impl<'a> AddressSpace<'a> {
         pools: &[&'p Pool],
         family: IpFamily,
     ) -> Option<(&'p Pool, IpAddr)> {
-        let mut of_cilium = pools.iter().copied().filter(|pool| pool.kind == PoolKind::Cilium);
+        let mut sharing = pools.iter().copied().filter(|pool| pool.kind.rules().shares_first);
         let shared =
-            of_cilium.find_map(|pool| Some((pool, self.next_shared(service, pool, family)?)));
+            sharing.find_map(|pool| Some((pool, self.next_shared(service, pool, family)?)));
         shared.or_else(|| {
             let mut pools = pools.iter().copied();
             pools.find_map(|pool| Some((pool, self.next_in_pool(service, pool, family)?)))

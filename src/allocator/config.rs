@@ -1,5 +1,7 @@
 //! Which Services Herald gives addresses to.
 
+use clap::ValueEnum;
+
 use crate::observed::{BGP, HERALD, L2_ANNOUNCER, Node, Observed, Service};
 
 /// The operator's settings for the assignment of addresses.
@@ -14,14 +16,14 @@ pub struct Config {
 }
 
 /// When Services that no pool serves get the nodes' addresses.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum NodeAddresses {
-    /// In a cluster of K3s, where people are used to it.
+    /// In a cluster of K3s, in place of its ServiceLB.
     #[default]
     OnK3s,
     /// Everywhere.
     Always,
-    /// Nowhere.
+    /// Nowhere: they wait for a pool.
     Never,
 }
 
@@ -29,12 +31,14 @@ pub enum NodeAddresses {
 const INSTANCE_TYPE: &str = "node.kubernetes.io/instance-type";
 
 /// What happens to Services without a loadBalancerClass.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Classless {
     /// They get addresses.
     #[default]
+    #[value(name = "lbipam")]
     Served,
     /// They are left to other load balancers (Cilium's `default-lb-service-ipam: none`).
+    #[value(name = "none")]
     Ignored,
 }
 

@@ -1,89 +1,17 @@
 //! Which address families a Service should have, by the rules of the pool's kind.
-//!
-//! MetalLB uses the families of the Service's cluster IPs. The API server has chosen them by
-//! `ipFamilies` and `ipFamilyPolicy`; they are in `Service::ip_families`.
-//!
-//! Cilium uses these two fields themselves, and the families that its own options enable. Herald
-//! does not know Cilium's options. It treats a family as enabled if a Node has an address of it, or
-//! if the Service has a cluster IP of it. If there are neither, both families are enabled.
 
-use crate::observed::{FamilyPolicy, IpFamily, Observed, PoolKind, Service};
+pub(super) use super::rules::NodeFamilies;
+use crate::observed::{IpFamily, PoolKind, Service};
 
-/// The families of the Nodes' addresses.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct NodeFamilies {
-    v4: bool,
-    v6: bool,
-}
-
-impl NodeFamilies {
-    /// Of all Nodes.
-    pub fn of(observed: &Observed) -> Self {
-        let addresses = || observed.nodes.values().flat_map(|node| &node.addresses);
-        Self {
-            v4: addresses().any(std::net::IpAddr::is_ipv4),
-            v6: addresses().any(std::net::IpAddr::is_ipv6),
-        }
-    }
-
-    fn enables(self, family: IpFamily, service: &Service) -> bool {
-        let is_known = self.v4 || self.v6 || !service.cluster_ips.is_empty();
-        let by_nodes = match family {
-            IpFamily::V4 => self.v4,
-            IpFamily::V6 => self.v6,
-        };
-        let by_service = service.cluster_ips.iter().any(|ip| IpFamily::of(*ip) == family);
-        !is_known || by_nodes || by_service
-    }
-}
-
-/// The families that the Service should have, the preferred one first. There is always at least
-/// one.
+/// The preferred one first. There is always at least one.
 pub(super) fn wanted(service: &Service, kind: PoolKind, nodes: NodeFamilies) -> Vec<IpFamily> {
-    match kind {
-        PoolKind::MetalLb => of_metallb(service),
-        PoolKind::Cilium => of_cilium(service, nodes),
-    }
-}
-
-/// By MetalLB's rules.
-pub(super) fn of_metallb(service: &Service) -> Vec<IpFamily> {
-    let families = match service.ip_families[..] {
-        [] => &[IpFamily::V4],
-        [first, ..] if service.family_policy == FamilyPolicy::SingleStack => &[first][..],
-        ref families => families,
-    };
-    families.to_vec()
-}
-
-/// By Cilium's rules. SingleStack: the first listed family, even if it is not enabled.
-/// PreferDualStack: the listed families that are enabled. RequireDualStack: all enabled families.
-fn of_cilium(service: &Service, nodes: NodeFamilies) -> Vec<IpFamily> {
-    let is_enabled = |family: &IpFamily| nodes.enables(*family, service);
-    let listed = of_metallb(service);
-    let first = listed[0];
-    let mut families = match service.family_policy {
-        FamilyPolicy::SingleStack if service.has_default_families => {
-            vec![IpFamily::V4, IpFamily::V6]
-        }
-        FamilyPolicy::SingleStack => return vec![first],
-        FamilyPolicy::PreferDualStack => listed,
-        FamilyPolicy::RequireDualStack => vec![first, first.other()],
-    };
-    families.retain(is_enabled);
-    if families.is_empty() {
-        families.push(first);
-    }
-    if service.family_policy == FamilyPolicy::SingleStack {
-        families.truncate(1);
-    }
-    families
+    (kind.rules().families)(service, nodes)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use FamilyPolicy::{PreferDualStack, RequireDualStack, SingleStack};
+    use crate::observed::FamilyPolicy::{self, PreferDualStack, RequireDualStack, SingleStack};
     use IpFamily::{V4, V6};
 
     const NEITHER: NodeFamilies = NodeFamilies { v4: false, v6: false };

@@ -26,6 +26,7 @@ mod reasons;
 mod request;
 mod requested;
 mod retain;
+mod rules;
 mod several;
 mod shared_candidates;
 mod sharing;
@@ -265,7 +266,10 @@ impl<'a> Planner<'a> {
     ) -> Option<Assignment> {
         let has_lost = self.why.get(&service.name) == Some(&ChangeReason::PoolGone);
         let is_complete = families.iter().all(|family| has.has_family(*family));
-        if !has_lost || is_complete || self.kind_of(&has.pool) != Some(PoolKind::MetalLb) {
+        if !has_lost
+            || is_complete
+            || self.kind_of(&has.pool).is_none_or(|kind| kind.rules().spans_pools)
+        {
             return None;
         }
         let found = request::choose_addresses(service, self.observed, &mut self.space, self.nodes);
@@ -275,12 +279,13 @@ impl<'a> Planner<'a> {
     /// Whether the Service has all address families that it needs, and no others.
     fn has_right_families(&self, service: &Service, held: &Assignment) -> bool {
         let families = self.wanted(service, &held.pool);
-        let is_cilium = self.kind_of(&held.pool) == Some(PoolKind::Cilium);
-        if is_cilium && !service.requested.is_empty() {
+        let rules = self.kind_of(&held.pool).map(PoolKind::rules);
+        if rules.is_some_and(|it| it.follows_requests) && !service.requested.is_empty() {
             return true;
         }
         // By Cilium's rules a Service keeps its address if the other family is not available.
-        let any_will_do = is_cilium || service.family_policy == FamilyPolicy::PreferDualStack;
+        let any_will_do = rules.is_some_and(|it| it.assigns_in_part)
+            || service.family_policy == FamilyPolicy::PreferDualStack;
         let enough = match any_will_do {
             true => !held.addresses.is_empty(),
             false => families.iter().all(|family| held.has_family(*family)),
@@ -307,10 +312,10 @@ impl<'a> Planner<'a> {
         held: &Assignment,
     ) -> Assignment {
         let Some(home) = self.observed.pools.get(&assignment.pool) else { return assignment };
-        let pools: Vec<&Pool> = match home.kind {
-            PoolKind::MetalLb => vec![home],
-            PoolKind::Cilium if !service.requested.is_empty() => return assignment,
-            PoolKind::Cilium => {
+        let pools: Vec<&Pool> = match home.kind.rules() {
+            rules if !rules.spans_pools => vec![home],
+            rules if rules.follows_requests && !service.requested.is_empty() => return assignment,
+            _ => {
                 let pools = self.observed.pools.values().filter(|pool| pool.kind == home.kind);
                 pools.filter(|pool| request::admits(pool, service, self.observed)).collect()
             }

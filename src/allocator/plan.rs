@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::reasons::{ChangeReason, RefusalReason};
 use crate::observed::{IpFamily, ServiceName};
+use crate::reason::Clause;
 use crate::reason::Reason;
 
 /// The addresses of a Service. By MetalLB's rules they are all from one pool and at most one of
@@ -80,7 +81,6 @@ impl Refusal {
 /// One Service's assignment has changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Change {
-    /// The Service.
     pub service: ServiceName,
     /// What it had.
     pub from: Option<Assignment>,

@@ -40,7 +40,7 @@ pub(super) fn check_cluster_ips(service: &Service) -> Result<(), Refusal> {
 /// Whether one Service may have addresses from both pools. By MetalLB's rules all its addresses are
 /// from one pool. By Cilium's rules they may be from several.
 pub(super) fn may_combine(one: &Pool, other: &Pool) -> bool {
-    one.kind == other.kind && (one.kind == PoolKind::Cilium || one.name == other.name)
+    one.kind == other.kind && (one.kind.rules().spans_pools || one.name == other.name)
 }
 
 pub(super) fn refuse_closed_pool(pool: &Pool, before: &str) -> Refusal {
@@ -66,9 +66,9 @@ pub(super) fn choose_addresses(
     }
     for group in pools.chunk_by(|one, other| group(one) == group(other)) {
         let wanted = wanted(service, group[0].kind, nodes);
-        let found = match group[0].kind {
-            PoolKind::MetalLb => from_one_pool(service, group, &wanted, space),
-            PoolKind::Cilium => from_any_pools(service, group, &wanted, space),
+        let found = match group[0].kind.rules().spans_pools {
+            false => from_one_pool(service, group, &wanted, space),
+            true => from_any_pools(service, group, &wanted, space),
         };
         if let Some(found) = found {
             return Ok(found);
@@ -77,7 +77,7 @@ pub(super) fn choose_addresses(
     let kind = pools.first().map_or(PoolKind::MetalLb, |pool| pool.kind);
     let wanted = wanted(service, kind, nodes);
     let any_will_do =
-        service.family_policy == FamilyPolicy::PreferDualStack || kind == PoolKind::Cilium;
+        service.family_policy == FamilyPolicy::PreferDualStack || kind.rules().assigns_in_part;
     let has = |family: &IpFamily| pools.iter().any(|pool| pool.has_family(*family));
     let needed = match any_will_do {
         true => {
@@ -102,7 +102,8 @@ fn candidates<'a>(service: &Service, observed: &'a Observed) -> Result<Vec<&'a P
         pools.sort_by_key(|pool| (pool.rank(), &pool.name));
         return Ok(pools);
     };
-    let Some(pool) = observed.pools.get(name).filter(|pool| pool.kind == PoolKind::MetalLb) else {
+    let Some(pool) = observed.pools.get(name).filter(|pool| pool.kind.rules().has_named_pools)
+    else {
         let message = format!("asks for pool {name}, which does not exist");
         return Err(Refusal::new(RefusalReason::UnknownPool, message));
     };
@@ -139,7 +140,7 @@ fn previous(
     let families: BTreeSet<_> = before.iter().map(|it| IpFamily::of(*it)).collect();
     let is_one_of_each = families.len() == before.len();
     let enough = service.family_policy != FamilyPolicy::RequireDualStack
-        || pool.kind == PoolKind::Cilium
+        || pool.kind.rules().assigns_in_part
         || wanted.iter().all(|family| families.contains(family));
     let mut addresses = before.to_vec();
     addresses.sort_by_key(|address| rank(service, IpFamily::of(*address)));
@@ -193,7 +194,7 @@ pub(super) fn missing_family(
     has: &Assignment,
     nodes: NodeFamilies,
 ) -> Option<Refusal> {
-    let pool = observed.pools.get(&has.pool).filter(|pool| pool.kind == PoolKind::Cilium)?;
+    let pool = observed.pools.get(&has.pool).filter(|pool| pool.kind.rules().assigns_in_part)?;
     if service.family_policy != FamilyPolicy::RequireDualStack || !service.requested.is_empty() {
         return None;
     }
@@ -201,7 +202,7 @@ pub(super) fn missing_family(
     missing.retain(|family| !has.has_family(*family));
     let missing = missing.first()?;
     let mut pools = candidates(service, observed).unwrap_or_default();
-    pools.retain(|pool| pool.kind == PoolKind::Cilium);
+    pools.retain(|pool| pool.kind.rules().assigns_in_part);
     Some(why_nothing_found(service, observed, &pools, &[*missing]))
 }
 

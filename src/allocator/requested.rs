@@ -32,11 +32,11 @@ pub(super) fn requested(
     }
     let pool = home.map(|pool| pool.name.clone()).unwrap_or_default();
     let Some(refusal) = refused else { return Ok(Assignment { pool, addresses: found }) };
-    let is_cilium = |pool: &str| PoolKind::of_name(pool) == PoolKind::Cilium;
+    let assigns_in_part = |pool: &str| PoolKind::of_name(pool).rules().assigns_in_part;
     match held.addresses.is_empty() {
-        _ if found.is_empty() || !is_cilium(&pool) => Err(refusal),
+        _ if found.is_empty() || !assigns_in_part(&pool) => Err(refusal),
         true => Ok(Assignment { pool, addresses: found }),
-        false if !is_cilium(&held.pool) => Err(refusal),
+        false if !assigns_in_part(&held.pool) => Err(refusal),
         false => {
             let mut kept = held.clone();
             found.retain(|address| !held.addresses.contains(address));
@@ -54,7 +54,7 @@ pub(super) fn missing_request(
     has: &Assignment,
     space: &AddressSpace<'_>,
 ) -> Option<Refusal> {
-    let home = observed.pools.get(&has.pool).filter(|pool| pool.kind == PoolKind::Cilium)?;
+    let home = observed.pools.get(&has.pool).filter(|pool| pool.kind.rules().assigns_in_part)?;
     let request = Request { service, observed, space, held: has };
     let mut missing = request.addresses().into_iter().filter(|it| !has.addresses.contains(it));
     missing.find_map(|address| request.pool_for(address, Some(home)).err())
@@ -94,7 +94,7 @@ impl<'a> Request<'a> {
             );
             return Err(Refusal::new(RefusalReason::AddressesInDifferentPools, message));
         }
-        if home.is_none() && pool.kind == PoolKind::MetalLb {
+        if home.is_none() && !pool.kind.rules().follows_requests {
             check_by_metallb(self.service, pool)?;
         }
         self.check(pool, address, is_held)?;
@@ -110,10 +110,7 @@ impl<'a> Request<'a> {
             return Err(Refusal::new(RefusalReason::PoolNotForService, message));
         }
         if is_left_out(pool, address) {
-            let option = match pool.kind {
-                PoolKind::MetalLb => "avoidBuggyIPs",
-                PoolKind::Cilium => "allowFirstLastIPs",
-            };
+            let option = pool.kind.rules().ends_option;
             let message =
                 format!("asks for {address}, which pool {} leaves out ({option})", pool.name);
             return Err(Refusal::new(RefusalReason::AddressAvoided, message));
@@ -158,7 +155,7 @@ fn check_by_metallb(service: &Service, pool: &Pool) -> Result<(), Refusal> {
 }
 
 fn check_families(service: &Service) -> Result<(), Refusal> {
-    let wanted = families::of_metallb(service);
+    let wanted = super::rules::metallb::families(service);
     let of = |family| service.requested.iter().filter(|ip| IpFamily::of(**ip) == family).count();
     let fits = service.requested.iter().all(|address| wanted.contains(&IpFamily::of(*address)));
     let enough = match service.family_policy {

@@ -190,7 +190,7 @@ impl<'a> Planner<'a> {
 /// shared the address before, so this edit is the cause. Among Services without a key the oldest
 /// comes first.
 fn retain_order(service: &Service, pool: &str) -> impl Ord + use<> {
-    let has_key = sharing::key(PoolKind::of_name(pool), service).is_some();
+    let has_key = sharing::Group::of(PoolKind::of_name(pool), service).is_some();
     let edited = has_key.then(|| last_edit(service));
     (Reverse(has_key), edited, service.created.clone(), service.name.clone())
 }

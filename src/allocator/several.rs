@@ -24,8 +24,7 @@ impl<'a> Planner<'a> {
         let pool = self.observed.pools.get(&wanted.pool);
         let most = match (service.address_count, pool.map(|pool| pool.kind)) {
             (Some(count), _) => count,
-            (None, Some(PoolKind::MetalLb)) => 1,
-            // By Cilium's rules a Service may have any number.
+            (None, Some(kind)) if !kind.rules().follows_requests => 1,
             (None, _) => return wanted,
         };
         let others =

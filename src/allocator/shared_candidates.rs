@@ -19,7 +19,6 @@ pub(super) struct SharedCandidates {
 }
 
 impl SharedCandidates {
-    /// Adds an address.
     pub fn add(&mut self, address: IpAddr, range: Option<AddressRange>) {
         if let Some(range) = range.filter(|_| self.addresses.insert(address)) {
             for cursor in self.cursors_in(range) {

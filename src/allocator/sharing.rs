@@ -1,9 +1,9 @@
 //! Whether two Services may share an address: by MetalLB's or by Cilium's rules, according to the
 //! kind of the pool.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use crate::observed::{CiliumSharing, Grants, PoolKind, Service, TrafficPolicy};
+pub(super) use super::rules::Class;
+use super::rules::Labels;
+use crate::observed::{PoolKind, Service, TrafficPolicy};
 
 /// Why two Services may not share an address. The text follows the word "because".
 pub(super) fn obstacle(kind: PoolKind, one: &Service, other: &Service) -> Option<&'static str> {
@@ -19,74 +19,19 @@ pub(super) fn class_conflict(
 ) -> Option<&'static str> {
     #[cfg(test)]
     work::COMPARED.set(work::COMPARED.get() + 1);
-    match kind {
-        PoolKind::MetalLb => of_metallb(one, other),
-        PoolKind::Cilium => of_cilium(one, other),
-    }
+    (kind.rules().sharing_conflict)(one, other)
 }
 
 /// Whether there may be no node that can serve both Services: their traffic policy is Local, and
 /// their pods are not the same.
 pub(super) fn may_lack_common_node(kind: PoolKind, one: &Service, other: &Service) -> bool {
     let is_local = |it: &Service| it.external_traffic_policy == TrafficPolicy::Local;
-    is_local(one)
-        && is_local(other)
-        && match kind {
-            PoolKind::MetalLb => backend_key(one)
-                .zip(backend_key(other))
-                .is_some_and(|(ours, theirs)| ours != theirs),
-            PoolKind::Cilium => {
-                let permits = |it: &Service| {
-                    it.cilium_sharing.as_ref().is_some_and(|it| it.permits_different_pods)
-                };
-                !(are_same_pods(one, other) || permits(one) && permits(other))
-            }
-        }
+    is_local(one) && is_local(other) && (kind.rules().have_other_pods)(one, other)
 }
-
-fn are_same_pods(one: &Service, other: &Service) -> bool {
-    !one.selector.is_empty() && one.selector == other.selector
-}
-
-/// The sharing key, by the rules of this kind of pool. A Service without a key shares with nobody.
-pub(super) fn key(kind: PoolKind, service: &Service) -> Option<&str> {
-    match kind {
-        PoolKind::MetalLb => service.sharing_key.as_deref(),
-        PoolKind::Cilium => service.cilium_sharing.as_ref().map(|sharing| sharing.key.as_str()),
-    }
-}
-
-/// Everything about a Service that matters for sharing, except its ports. Services of one class may
-/// share with the same others.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Class<'a> {
-    /// It shares with nobody.
-    Alone,
-    /// MetalLB: the key, and the pods that must be the same.
-    MetalLb(&'a str, Option<&'a Labels>),
-    /// Cilium: the key, the namespace, the other namespaces that may share (`None`: all), whether
-    /// Services with other pods may share, and its own pods if its policy is Local.
-    Cilium(&'a str, &'a str, Option<&'a BTreeSet<String>>, bool, Option<&'a Labels>),
-}
-
-type Labels = BTreeMap<String, String>;
 
 impl<'a> Class<'a> {
     pub fn of(kind: PoolKind, service: &'a Service) -> Self {
-        let is_local = service.external_traffic_policy == TrafficPolicy::Local;
-        match (kind, key(kind, service), &service.cilium_sharing) {
-            (PoolKind::MetalLb, Some(key), _) => Self::MetalLb(key, backend_key(service)),
-            (PoolKind::Cilium, Some(key), Some(sharing)) => {
-                let grants = match &sharing.grants {
-                    Grants::Every => None,
-                    Grants::Named(names) => Some(names),
-                };
-                let pods = is_local.then_some(&service.selector);
-                let namespace = &service.name.namespace;
-                Self::Cilium(key, namespace, grants, sharing.permits_different_pods, pods)
-            }
-            _ => Self::Alone,
-        }
+        (kind.rules().sharing_class)(service)
     }
 }
 
@@ -109,50 +54,6 @@ impl<'a> Group<'a> {
     }
 }
 
-/// MetalLB lets Services of different namespaces share.
-fn of_metallb(one: &Service, other: &Service) -> Option<&'static str> {
-    match (&one.sharing_key, &other.sharing_key) {
-        (Some(one), Some(other)) if one == other => {}
-        _ => return Some("their allow-shared-ip keys are not the same"),
-    }
-    let is_same_pods = backend_key(one) == backend_key(other);
-    (!is_same_pods).then_some("their traffic policies differ, or are Local for different pods")
-}
-
-/// The pods that must be the same for both Services. With the policy Local, the node that holds the
-/// address needs pods of both. A Local Service without a selector is treated as if its policy were
-/// Cluster, as in MetalLB.
-fn backend_key(service: &Service) -> Option<&Labels> {
-    let is_local = service.external_traffic_policy == TrafficPolicy::Local;
-    (is_local && !service.selector.is_empty()).then_some(&service.selector)
-}
-
-fn of_cilium(one: &Service, other: &Service) -> Option<&'static str> {
-    let (Some(ours), Some(theirs)) = (&one.cilium_sharing, &other.cilium_sharing) else {
-        return Some("their sharing keys are not the same");
-    };
-    if ours.key != theirs.key {
-        return Some("their sharing keys are not the same");
-    }
-    let is_same_namespace = one.name.namespace == other.name.namespace;
-    let do_both_grant = grants(ours, other) && grants(theirs, one);
-    if !is_same_namespace && !do_both_grant {
-        return Some("their namespaces do not both allow it");
-    }
-    if one.external_traffic_policy != other.external_traffic_policy {
-        return Some("their traffic policies differ");
-    }
-    may_lack_common_node(PoolKind::Cilium, one, other)
-        .then_some("their traffic policy is Local and their pods are not the same")
-}
-
-fn grants(sharing: &CiliumSharing, to: &Service) -> bool {
-    match &sharing.grants {
-        Grants::Every => true,
-        Grants::Named(names) => names.contains(&to.name.namespace),
-    }
-}
-
 /// Counts comparisons, so that tests with many Services need no clock.
 #[cfg(test)]
 pub(super) mod work {
@@ -166,6 +67,7 @@ pub(super) mod work {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::observed::{CiliumSharing, Grants};
     use crate::observed::{Protocol, ServiceName, ServicePort, TargetPort};
 
     fn service(namespace: &str, protocol: Protocol, key: &str) -> Service {

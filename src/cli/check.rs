@@ -15,8 +15,9 @@ use anyhow::Context;
 use clap::Args;
 use serde::Serialize;
 
+use crate::allocator::Classless;
 use crate::allocator::{self, Assignment, Change, Config, NodeAddresses, Refusal};
-use crate::cli::{DefaultIpam, Output};
+use crate::cli::Output;
 use crate::observed::ServiceName;
 use crate::problem::{Level, Problem};
 use crate::source::directory::{read_file, scan};
@@ -69,7 +70,7 @@ pub struct CheckArgs {
     pub load_balancer_class: Option<String>,
     /// Who gives addresses to Services without a class, as Cilium's option of this name.
     #[arg(long, value_enum, default_value_t, conflicts_with = "load_balancer_class")]
-    pub default_lb_service_ipam: DefaultIpam,
+    pub default_lb_service_ipam: Classless,
 }
 
 /// Checks the manifests and prints what is found.
@@ -119,7 +120,7 @@ fn check(args: &CheckArgs) -> anyhow::Result<Report> {
     let mut snapshot = Assembler::default().update(files);
     let config = Config {
         class: args.load_balancer_class.clone(),
-        classless: args.default_lb_service_ipam.into(),
+        classless: args.default_lb_service_ipam,
         // Which ports nodes have free is known to them alone.
         at_nodes: NodeAddresses::Never,
     };

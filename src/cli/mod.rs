@@ -21,7 +21,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 
 use self::values::duration;
-pub use self::values::{AtNodes, DefaultIpam, Listen, Output};
+pub use self::values::{Listen, Output};
 
 /// Load balancing for bare-metal Kubernetes on a local network.
 ///

@@ -14,10 +14,11 @@ use clap::Args;
 use herald_ebpf::common::sample::{EVERY, MAX_EVERY};
 
 use crate::allocator;
-use crate::cli::{AtNodes, DefaultIpam, Listen};
+use crate::allocator::{Classless, NodeAddresses};
+use crate::cli::Listen;
 use crate::interfaces::mode_choice::Choices;
-use crate::source;
 use crate::speaker::{self, Config, Origin};
+use crate::{interfaces, serve, source};
 
 /// Run the speaker of this node: it holds VIPs, answers for them and forwards their traffic.
 ///
@@ -108,11 +109,11 @@ pub struct SpeakerArgs {
     load_balancer_class: Option<String>,
     /// Who gives addresses to Services without a class, as Cilium's option of this name.
     #[arg(long, value_enum, default_value_t, conflicts_with = "load_balancer_class")]
-    default_lb_service_ipam: DefaultIpam,
+    default_lb_service_ipam: Classless,
     /// When a Service that no pool serves gets the addresses of the nodes, as K3s' ServiceLB does it.
     /// Ports at which programs of a node listen are never taken there.
     #[arg(long, value_enum, value_name = "WHEN", default_value_t)]
-    node_addresses: AtNodes,
+    node_addresses: NodeAddresses,
     /// Namespace whose IPAddressPools and L2Advertisements count; repeat for more.
     #[arg(
         long,
@@ -144,36 +145,32 @@ pub struct SpeakerArgs {
 ///
 /// What is missing, in one sentence; or the part that failed.
 pub fn run(args: SpeakerArgs) -> anyhow::Result<ExitCode> {
-    let election = args.election.settings(args.source.is_some())?;
+    let election = args.election.settings(args.node_name, args.namespace, args.source.is_some())?;
     election.check_key()?;
     let config = Config {
-        election: election.election,
-        namespace: args.namespace,
-        node: args.node_name,
+        election,
         origin: match args.source {
             Some(directory) => Origin::Directory(directory),
             None => Origin::Kubernetes(args.kubeconfig),
         },
-        voters: election.voters,
-        state_dir: election.state_dir,
-        run_dir: args.run_dir,
-        pin_dir: args.pin_dir,
-        interfaces: args.interface,
-        datapath: args.datapath,
-        drain: args.drain_time,
+        interfaces: interfaces::Config {
+            names: args.interface,
+            modes: args.datapath,
+            pin_dir: args.pin_dir,
+            drain: args.drain_time,
+        },
+        serve: serve::Config {
+            run_dir: args.run_dir,
+            metrics: args.metrics_listen,
+            page: args.page_listen.0,
+        },
         flow_samples: args.flow_samples,
         allocator: allocator::Config {
             class: args.load_balancer_class,
-            classless: args.default_lb_service_ipam.into(),
-            at_nodes: args.node_addresses.into(),
+            classless: args.default_lb_service_ipam,
+            at_nodes: args.node_addresses,
         },
         tenancy: args.tenancy.into(),
-        timing: election.timing,
-        patience: election.patience,
-        key: election.key,
-        raft_port: election.raft_port,
-        metrics_listen: args.metrics_listen,
-        page_listen: args.page_listen.0,
         reading: source::kubernetes::Config {
             pool_namespaces: args.pool_namespace,
             options: source::Options { ignores_exclude_label: args.ignore_exclude_lb },
@@ -233,9 +230,9 @@ mod tests {
     #[test]
     fn says_who_serves_services_without_a_class() {
         for (line, wanted) in [
-            ("", DefaultIpam::Lbipam),
-            ("--default-lb-service-ipam lbipam", DefaultIpam::Lbipam),
-            ("--default-lb-service-ipam none", DefaultIpam::None),
+            ("", Classless::Served),
+            ("--default-lb-service-ipam lbipam", Classless::Served),
+            ("--default-lb-service-ipam none", Classless::Ignored),
         ] {
             assert_eq!(parse(line).unwrap().default_lb_service_ipam, wanted, "{line:?}");
         }

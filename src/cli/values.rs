@@ -6,8 +6,6 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
-use crate::allocator::{Classless, NodeAddresses};
-
 /// How a command prints what it found.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Output {
@@ -16,47 +14,6 @@ pub enum Output {
     Table,
     /// For programs; fields are added, never renamed.
     Json,
-}
-
-/// Who gives addresses to Services without a loadBalancerClass, by the values of Cilium's option.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum DefaultIpam {
-    /// Herald.
-    #[default]
-    Lbipam,
-    /// Somebody else, or nobody.
-    None,
-}
-
-impl From<DefaultIpam> for Classless {
-    fn from(chosen: DefaultIpam) -> Self {
-        match chosen {
-            DefaultIpam::Lbipam => Self::Served,
-            DefaultIpam::None => Self::Ignored,
-        }
-    }
-}
-
-/// When Services that no pool serves get the nodes' addresses.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum AtNodes {
-    /// In a cluster of K3s, in place of its ServiceLB.
-    #[default]
-    OnK3s,
-    /// Always.
-    Always,
-    /// Never: they wait for a pool.
-    Never,
-}
-
-impl From<AtNodes> for NodeAddresses {
-    fn from(chosen: AtNodes) -> Self {
-        match chosen {
-            AtNodes::OnK3s => Self::OnK3s,
-            AtNodes::Always => Self::Always,
-            AtNodes::Never => Self::Never,
-        }
-    }
 }
 
 /// An address to listen at, or none: `off`.

@@ -21,7 +21,6 @@ pub enum Server {
     Silent,
     /// It answers, and says that it is not ready.
     NotReady,
-    /// It is ready.
     Ready,
 }
 
@@ -67,7 +66,6 @@ pub struct Decision {
 /// For so long a server may say that it is not ready.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Decides.
 pub fn decide(known: &Known<'_>) -> Decision {
     let Known { me, view, vips, server: own, mac, now } = known;
     let told = Told { server: own.server, mac: mac.map(|mac| mac.0) };

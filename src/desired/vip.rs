@@ -63,7 +63,6 @@ pub struct Candidate {
     pub service: ServiceName,
     /// The Service's port.
     pub port: u16,
-    /// The protocol.
     pub protocol: Protocol,
     /// The address and port of the pod.
     pub address: SocketAddr,

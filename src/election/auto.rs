@@ -1,5 +1,5 @@
 //! `--election auto` (edge): this speaker elects as the others of its cluster do
-//! (`kubernetes::lease::in_force`).
+//! (`lease::in_force`).
 //!
 //! At the first start of all, the speakers try whether raft would work, and the first one that knows
 //! writes the choice down. With raft, a dead node's VIPs move within a second, and one node alone needs no API
@@ -25,12 +25,12 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
+use super::config::{Config, Election};
 use crate::election::lease::in_force::{self, InForce};
 use crate::election::lease::permission::Permission;
 use crate::election::voters;
 use crate::private_file;
 use crate::source::Snapshot;
-use crate::speaker::config::{Config, Election};
 use crate::status::wait_reason::{Wait, WaitReason};
 
 /// Where raft begins here. Its usual port is taken on nodes where MetalLB runs.
@@ -54,7 +54,7 @@ const GREETING: &[u8; 20] = b"herald: who is here\n";
 /// While the API server does not answer, the last raft speaker of this node is followed. Without one,
 /// waits for the API server.
 pub(crate) async fn follow(config: &mut Config, client: &Client) {
-    let is_auto = matches!(config.election, Election::Auto(_));
+    let is_auto = config.election == Election::Auto;
     if !is_auto && (config.election != Election::Raft || config.raft_port.is_some()) {
         return;
     }
@@ -77,12 +77,12 @@ pub(crate) async fn follow(config: &mut Config, client: &Client) {
 
 fn take_over(config: &mut Config, known: InForce) {
     match (config.election, known) {
-        (Election::Auto(timing), InForce::Lease) => config.election = Election::Lease(timing),
-        (Election::Auto(_) | Election::Raft, InForce::Raft { port }) => {
+        (Election::Auto, InForce::Lease) => config.election = Election::Lease,
+        (Election::Auto | Election::Raft, InForce::Raft { port }) => {
             config.election = Election::Raft;
             config.raft_port.get_or_insert(port);
         }
-        (Election::Raft, InForce::Lease) | (Election::Lease(_), _) => {}
+        (Election::Raft, InForce::Lease) | (Election::Lease, _) => {}
     }
 }
 
@@ -96,7 +96,7 @@ pub(crate) async fn choose(
     client: &Client,
     snapshots: &mut watch::Receiver<Arc<Snapshot>>,
 ) -> anyhow::Result<()> {
-    if !matches!(config.election, Election::Auto(_)) {
+    if config.election != Election::Auto {
         return Ok(());
     }
     let me = NodeName::from(config.node.clone());

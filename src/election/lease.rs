@@ -37,7 +37,6 @@ use self::watch::Watch;
 pub struct Config {
     /// The namespace of the Leases.
     pub namespace: String,
-    /// This node.
     pub node: NodeName,
     /// How often a session is renewed, and how long that lasts.
     pub timing: LeaseTiming,

@@ -16,6 +16,7 @@ use kube::Client;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use super::config::{Config, Election, KeySource};
 use crate::election::auto::LastPort;
 use crate::election::earlier_permission::{self, Note};
 use crate::election::fence::Fences;
@@ -28,7 +29,6 @@ use crate::election::thread;
 use crate::election::voters;
 use crate::process::stop_signal::StopSignal;
 use crate::source::Snapshot;
-use crate::speaker::config::{Config, Election, KeySource, Origin};
 use crate::status;
 
 /// A random text that is new after each start of the machine (random(4)).
@@ -73,22 +73,10 @@ pub(crate) struct Leases {
 /// The reason.
 pub(crate) fn check(config: &Config) -> anyhow::Result<()> {
     let node = &config.node;
-    match config.election {
-        Election::Raft => config.timing.map_or(Ok(()), |timing| timing.check())?,
-        Election::Lease(timing) | Election::Auto(timing) => {
-            timing.check().context("--lease-ttl and --lease-renew do not go together")?;
-            if let Origin::Directory(directory) = &config.origin {
-                bail!(
-                    "Leases need an API server, and --source {} is none: elect by raft",
-                    directory.display()
-                );
-            }
-            ensure!(
-                node.len() <= names::LONGEST_NODE,
-                "node {node} has too long a name for a Lease of its own: elect by raft"
-            );
-        }
-    }
+    ensure!(
+        config.election == Election::Raft || node.len() <= names::LONGEST_NODE,
+        "node {node} has too long a name for a Lease of its own: elect by raft"
+    );
     Ok(())
 }
 
@@ -106,12 +94,12 @@ pub(crate) fn start(
     fences: Fences,
 ) -> anyhow::Result<Started> {
     match (config.election, participants) {
-        (Election::Lease(timing), _) => start_leases(config, timing, client, facts, fences),
+        (Election::Lease, _) => start_leases(config, client, facts, fences),
         (Election::Raft, Participants::Raft(nodes, own, key)) => {
             start_raft(config, (nodes, own, key), client, facts, fences)
         }
         (Election::Raft, Participants::All) => bail!("raft needs the nodes' addresses"),
-        (Election::Auto(_), _) => bail!("nobody has chosen how this cluster elects"),
+        (Election::Auto, _) => bail!("nobody has chosen how this cluster elects"),
     }
 }
 
@@ -169,14 +157,13 @@ fn start_raft(
 
 fn start_leases(
     config: &Config,
-    timing: LeaseTiming,
     client: Option<Client>,
     facts: Vec<u8>,
     fences: Fences,
 ) -> anyhow::Result<Started> {
     let client = client.context("Leases need an API server")?;
     let node = NodeName::from(config.node.clone());
-    let namespace = config.namespace.clone();
+    let (namespace, timing) = (config.namespace.clone(), config.lease_timing);
     let served = edge::Config { namespace: namespace.clone(), node: node.clone(), timing };
     // The checker may remove the marker of a raft speaker that ran here before.
     Note::beside_log(&config.state_dir)

@@ -35,7 +35,6 @@ pub struct Published {
 /// What this node knows of itself.
 #[derive(Clone, Copy, Debug)]
 pub struct Own<'a> {
-    /// Its name.
     pub me: &'a NodeName,
     /// It is the allocator.
     pub allocates: bool,

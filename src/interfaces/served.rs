@@ -9,7 +9,6 @@ mod turn;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::bail;
 use herald_announcer::{Link, Links};
@@ -18,6 +17,8 @@ use herald_ebpf::{
 };
 use herald_leader_election::BootTime;
 
+use super::choose::choose;
+use super::config::Config;
 use crate::facts::Forwarding;
 use crate::interfaces::mode_choice::{Choice, Choices};
 use crate::interfaces::mode_fallback::Unreached;
@@ -116,19 +117,20 @@ impl Served {
 
 impl ServedInterfaces {
     /// Loads the data plane and attaches it to every interface. What the kernel's verifier says of a
-    /// program that it refuses goes to a file in `run_dir`. For `drain` after its backend
-    /// changed, a slot remembers its flows.
+    /// program that it refuses goes to a file in `run_dir`.
     ///
     /// # Errors
     ///
-    /// If a mode was demanded that cannot be had.
+    /// If there is no interface to serve, or a mode was demanded that cannot be had.
     pub fn open(
-        choices: Choices,
-        (pin_dir, run_dir): (&Path, &Path),
-        drain: Duration,
-        interfaces: &[String],
+        config: &Config,
+        node: &str,
+        run_dir: &Path,
         (snapshot, links): (&Snapshot, &Links),
     ) -> anyhow::Result<(Self, Option<SessionFence>)> {
+        let (choices, pin_dir) = (config.modes.clone(), &config.pin_dir);
+        let addresses = snapshot.observed.nodes.get(node).map_or(&[][..], |node| &node.addresses);
+        let interfaces = &choose(&config.names, node, addresses, links)?;
         let is_unserved = |name: &&str| !interfaces.iter().any(|it| it == name);
         if let Some(name) = choices.named().find(is_unserved) {
             bail!("--datapath names {name}, but the speaker serves: {}", interfaces.join(", "));
@@ -140,7 +142,7 @@ impl ServedInterfaces {
                 give_up(pin_dir);
                 (None, None, Some(asked_off()))
             }
-            false => match Datapath::open_with(pin_dir, drain, mode) {
+            false => match Datapath::open_with(pin_dir, config.drain, mode) {
                 Ok((mut datapath, fence)) => {
                     if std::env::var_os(WITHOUT_TCX).is_some() {
                         datapath.leave_tcx_alone();

@@ -14,13 +14,11 @@ use crate::observed::{ObjectKey, ServiceName};
 pub struct Target {
     /// Group and version, `v1` for the core group.
     pub api_version: &'static str,
-    /// The kind.
     pub kind: &'static str,
     /// The name of the kind in addresses.
     pub plural: &'static str,
     /// The namespace; none for kinds without.
     pub namespace: Option<String>,
-    /// The name.
     pub name: String,
 }
 
@@ -32,16 +30,13 @@ pub enum Write {
     Status {
         /// Which object.
         target: Target,
-        /// The patch.
         patch: Json,
     },
     /// An object that belongs to Herald: it is created if it is missing, and its status is replaced.
     Own {
         /// Which object.
         target: Target,
-        /// Its labels.
         labels: Json,
-        /// Its status.
         status: Json,
     },
     /// An object that belongs to Herald is deleted.
@@ -121,7 +116,6 @@ impl Target {
         }
     }
 
-    /// A Node.
     pub fn node(name: &str) -> Self {
         Self {
             api_version: "v1",
@@ -132,7 +126,6 @@ impl Target {
         }
     }
 
-    /// A Service.
     pub fn service(name: &ServiceName) -> Self {
         Self {
             api_version: "v1",

@@ -9,7 +9,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 /// What a metric counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Gauge,
     /// Its name is written without `_total`, which the format appends.
     Counter,
@@ -33,7 +33,7 @@ impl Kind {
 
 /// One metric with all its samples.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Metric {
+pub(crate) struct Metric {
     pub name: &'static str,
     pub help: &'static str,
     pub kind: Kind,
@@ -42,7 +42,7 @@ pub(super) struct Metric {
 
 /// Labels and the number.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Sample {
+pub(crate) struct Sample {
     pub labels: Vec<(&'static str, String)>,
     pub value: f64,
 }

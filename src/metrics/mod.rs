@@ -8,6 +8,6 @@
 mod alerts;
 mod cilium;
 mod metallb;
-mod metric;
-mod samples;
+pub(crate) mod metric;
+pub(crate) mod samples;
 pub(crate) mod text;

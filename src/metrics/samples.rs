@@ -11,8 +11,7 @@ use crate::status::{
     Addresses, Election, Flows, Pool, Report, Service, Table, Vip, is_served_by_other,
 };
 
-/// All metrics of a report.
-pub(super) fn of(report: &Report) -> Vec<Metric> {
+pub(crate) fn of(report: &Report) -> Vec<Metric> {
     let mut metrics = itself(report);
     metrics.extend(election(&report.election));
     metrics.extend(vips(&report.vips));

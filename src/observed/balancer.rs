@@ -13,7 +13,6 @@ use super::service::{BGP, L2_ANNOUNCER, Service};
 /// Another load balancer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Product {
-    /// MetalLB.
     MetalLb,
     /// Cilium's LB-IPAM and L2 announcements.
     Cilium,

@@ -8,7 +8,6 @@ use serde::Serialize;
 pub struct InvalidObject {
     /// Group and version, `v1` for the core group.
     pub api_version: &'static str,
-    /// The UID.
     pub uid: String,
     /// Whether its last valid version stays in force.
     pub kept: bool,

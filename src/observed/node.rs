@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 /// A node of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
-    /// The name.
     pub name: String,
     /// Its internal addresses, in the order of the Node object.
     pub addresses: Vec<IpAddr>,

@@ -11,15 +11,10 @@ pub enum Kind {
     IpAddressPool,
     /// MetalLB's advertisement.
     L2Advertisement,
-    /// Service.
     Service,
-    /// EndpointSlice.
     EndpointSlice,
-    /// Node.
     Node,
-    /// Namespace.
     Namespace,
-    /// Cilium's pool.
     CiliumPool,
     /// Cilium's announcement policy.
     CiliumPolicy,
@@ -139,7 +134,6 @@ impl Kind {
 /// The kind, namespace and name of an object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ObjectKey {
-    /// The kind.
     pub kind: Kind,
     /// Empty for kinds without namespaces.
     pub namespace: String,

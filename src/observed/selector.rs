@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 /// All of these requirements must hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Selector {
-    /// The requirements.
     pub requirements: Vec<Requirement>,
 }
 

@@ -52,7 +52,6 @@ pub struct Service {
     pub metallb_contradiction: Option<String>,
     /// MetalLB's sharing key; never empty.
     pub sharing_key: Option<String>,
-    /// Cilium's sharing.
     pub cilium_sharing: Option<CiliumSharing>,
     /// The networks of clients that may reach it (loadBalancerSourceRanges). Empty: all clients. If
     /// the field has values but none of them is valid, these are networks without any client.
@@ -97,7 +96,6 @@ pub struct CiliumSharing {
 /// Namespaces that a Service shares an address with, besides its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Grants {
-    /// All.
     Every,
     /// These.
     Named(BTreeSet<String>),
@@ -249,11 +247,8 @@ pub enum TargetPort {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Protocol {
-    /// TCP.
     Tcp,
-    /// UDP.
     Udp,
-    /// SCTP.
     Sctp,
 }
 

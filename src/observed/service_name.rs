@@ -15,7 +15,6 @@ pub struct ServiceName(Arc<NameParts>);
 /// The parts of a [`ServiceName`].
 #[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NameParts {
-    /// The namespace.
     pub namespace: String,
     /// The name within the namespace.
     pub name: String,

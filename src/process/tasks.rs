@@ -1,4 +1,4 @@
-//! Why the process ends when one of its tasks does (edge): the error of that task.
+//! The tasks of a process (edge): when one of them ends, the process ends with its error.
 //!
 //! A task that fails closes its channels a moment before it ends. Whoever notices the closed channel
 //! first waits for the task, whose error has the reason: a full disk must not be reported as a
@@ -8,50 +8,53 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use tokio::sync::watch::error::RecvError;
-use tokio::task::{JoinError, JoinHandle};
+use tokio::task::{JoinError, JoinHandle, JoinSet};
 
 /// A task that has closed its channels ends within this time.
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// Whether the channel from a task is still open.
-///
-/// # Errors
-///
-/// If not, the reason for which the task has ended.
-pub(crate) async fn open<E>(
-    what: &str,
-    changed: Result<(), RecvError>,
-    task: &mut JoinHandle<Result<(), E>>,
-) -> anyhow::Result<()>
-where
-    E: std::error::Error + Send + Sync + 'static,
-{
-    match changed {
-        Ok(()) => Ok(()),
-        Err(_) => Err(reason(what, task).await),
+/// Tasks that should run as long as the process.
+#[derive(Default)]
+pub(crate) struct Tasks(JoinSet<anyhow::Error>);
+
+impl Tasks {
+    /// Adds one that may fail; `what` names it in the error.
+    pub fn add<E>(&mut self, what: &'static str, task: JoinHandle<Result<(), E>>)
+    where
+        E: Into<anyhow::Error> + Send + 'static,
+    {
+        self.0.spawn(async move { why(what, task.await.map(|ended| ended.map_err(Into::into))) });
+    }
+
+    /// Adds one that has no error to tell.
+    pub fn add_plain(&mut self, what: &'static str, task: JoinHandle<()>) {
+        self.0.spawn(async move { why(what, task.await.map(Ok)) });
+    }
+
+    /// Waits until one ends, and says why.
+    pub async fn ended(&mut self) -> anyhow::Error {
+        match self.0.join_next().await {
+            Some(ended) => ended.unwrap_or_else(Into::into),
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Whether the channel from a task is still open.
+    ///
+    /// # Errors
+    ///
+    /// If not, the reason for which the task has ended.
+    pub async fn open(&mut self, changed: Result<(), RecvError>) -> anyhow::Result<()> {
+        let Err(closed) = changed else { return Ok(()) };
+        Err(tokio::time::timeout(LIMIT, self.ended()).await.unwrap_or_else(|_| closed.into()))
     }
 }
 
-/// Why a task has closed its channel: it ends at the same moment.
-async fn reason<E>(what: &str, task: &mut JoinHandle<Result<(), E>>) -> anyhow::Error
-where
-    E: std::error::Error + Send + Sync + 'static,
-{
-    match tokio::time::timeout(LIMIT, task).await {
-        Ok(ended) => anyhow!(why(what, ended)),
-        Err(_) => anyhow!("the {what} ended"),
-    }
-}
-
-/// Why a task ended that should run as long as the process.
-pub(crate) fn why<E>(what: &str, ended: Result<Result<(), E>, JoinError>) -> String
-where
-    E: std::error::Error + Send + Sync + 'static,
-{
+fn why(what: &str, ended: Result<anyhow::Result<()>, JoinError>) -> anyhow::Error {
     match ended {
-        Ok(Ok(())) => format!("the {what} ended"),
-        Ok(Err(error)) => format!("the {what} failed: {:#}", anyhow::Error::new(error)),
-        Err(error) => format!("the {what} crashed: {error}"),
+        Ok(Ok(())) => anyhow!("the {what} ended"),
+        Ok(Err(error)) => anyhow!("the {what} failed: {error:#}"),
+        Err(error) => anyhow!("the {what} crashed: {error}"),
     }
 }
 
@@ -67,12 +70,14 @@ mod tests {
     async fn a_closed_channel_is_reported_with_the_error_of_its_task() {
         let full = || io::Error::other("No space left on device");
         let (view, mut seen) = watch::channel(());
-        let mut task = tokio::spawn(async move {
+        let task = tokio::spawn(async move {
             drop(view);
             Err::<(), _>(full())
         });
+        let mut tasks = Tasks::default();
+        tasks.add("election", task);
         let changed = seen.changed().await;
-        let told = open("election", changed, &mut task).await.unwrap_err().to_string();
+        let told = tasks.open(changed).await.unwrap_err().to_string();
         assert_eq!(told, "the election failed: No space left on device");
     }
 }

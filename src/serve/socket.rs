@@ -37,7 +37,6 @@ pub enum Ask {
     },
     /// Hand a VIP over to a node. The [`Answer`] comes before it has happened.
     Move {
-        /// The VIP.
         vip: IpAddr,
         /// The node that should hold it.
         node: String,

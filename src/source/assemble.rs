@@ -27,7 +27,6 @@ use crate::problem::{Level, Problem, Reason};
 /// What was found when a file was read.
 #[derive(Clone, Debug, PartialEq)]
 pub enum FileState {
-    /// Its bytes.
     Bytes(Vec<u8>),
     /// The file exists but could not be read. The text says what was attempted and what went wrong.
     Unreadable(String),
@@ -40,7 +39,6 @@ pub enum FileState {
 /// An object of an API server. It is treated like a file with one object.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ApiObject {
-    /// Its kind.
     pub kind: Kind,
     /// Its content.
     pub tree: Tree,

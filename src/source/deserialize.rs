@@ -17,7 +17,6 @@ use crate::problem::Reason;
 /// A field that the type does not have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unknown {
-    /// Its path.
     pub path: FieldPath,
     /// The position of its key.
     pub position: Position,
@@ -26,9 +25,7 @@ pub struct Unknown {
 /// A value that does not fit the type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mismatch {
-    /// The path of the field.
     pub path: FieldPath,
-    /// Its position.
     pub position: Position,
     /// What kind of mismatch it is.
     pub reason: Reason,

@@ -23,7 +23,6 @@ use crate::problem::{Level, Problem, Reason};
 pub struct Reading {
     /// Objects that can take effect.
     pub objects: Vec<LocatedObject>,
-    /// All problems.
     pub problems: Vec<Problem>,
     /// Whether one of the problems prevents the file from taking effect.
     pub invalid: bool,
@@ -314,6 +313,7 @@ impl ObjectReader<'_> {
                 (node.metadata, Some(Object::Node(typed.into())))
             }
         };
+        convert::annotations::check(self.kind, &meta, &mut self.findings);
         Ok((self.key(&meta), object))
     }
 

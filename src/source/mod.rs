@@ -33,6 +33,8 @@ mod watch_state;
 mod weights;
 pub(crate) mod yaml;
 
+#[cfg(test)]
+pub(crate) use convert::annotations;
 pub(crate) use convert::balancer;
 
 /// The namespace of Cilium and its options.

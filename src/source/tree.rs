@@ -20,7 +20,6 @@ pub struct Position {
 pub struct Tree {
     /// The position where the value begins.
     pub position: Position,
-    /// The value.
     pub value: Value,
 }
 
@@ -35,9 +34,7 @@ pub enum Value {
     Integer(i128),
     /// Any other number.
     Float(f64),
-    /// Text.
     Text(String),
-    /// A list.
     List(Vec<Tree>),
     /// A mapping, in the order of the file, no key twice.
     Map(Vec<Entry>),
@@ -46,11 +43,9 @@ pub enum Value {
 /// One key of a mapping with its value.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entry {
-    /// The key.
     pub key: String,
     /// The position where the key begins.
     pub position: Position,
-    /// The value.
     pub value: Tree,
 }
 

@@ -16,7 +16,6 @@ use crate::problem::{Level, Location, Problem, Reason};
 /// One list: objects of a kind, in one namespace or in all.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Scope {
-    /// The kind.
     pub kind: Kind,
     /// The namespace; none means all.
     pub namespace: Option<String>,
@@ -83,7 +82,6 @@ impl WatchState {
         self.saved_exclusions = Some(observed.exclusions.clone());
     }
 
-    /// Handles a message.
     pub fn handle(&mut self, message: Message) {
         match message {
             Message::Expected(scope) => {

@@ -26,7 +26,7 @@ pub(crate) use self::askers::Askers;
 use self::decision::Planned;
 pub use self::decision::{Decision, Put};
 use self::knowledge::ByVip;
-pub use self::knowledge::{Database, Knowledge, PathKnowledge, Ports, Told};
+pub use self::knowledge::{Database, Heard, Knowledge, Ports, Told};
 use self::last::{Basis, Last};
 pub use self::paths::PathTest;
 use self::paths::Paths;
@@ -87,7 +87,7 @@ fn anew(known: &Knowledge<'_>, basis: Basis, memory: &mut Memory) -> Last {
         ..Facts::of(known.links, known.interfaces)
     };
     for interface in &mut ours.interfaces {
-        interface.attachment = known.paths.attachments.get(&interface.name).copied();
+        interface.attachment = known.told.attachments.get(&interface.name).copied();
         interface.own_pods = known.told.own_pods.contains(&interface.name);
     }
     let mut facts = desired::facts(known.view);
@@ -223,7 +223,7 @@ fn plan(
         },
     };
     let in_use = facts.values().flat_map(|facts| &facts.in_use).copied().collect();
-    let leases = (known.dhcp, &in_use);
+    let leases = (&*known.heard.dhcp, &in_use);
     let (plan, wishes) = dhcp::plan(known.observed, current, config, leases, allocate);
     let gateways = facts.values().flat_map(|facts| &facts.gateways).copied();
     let others = gateways.chain(known.tenancy.api_server);
@@ -284,7 +284,7 @@ fn turns(known: &Knowledge<'_>, facts: &BTreeMap<NodeName, Facts>) -> Published 
 /// claim and does not announce it: another node would announce it.
 fn split_by_first_use(known: &Knowledge<'_>, held: ByVip) -> (ByVip, ByVip) {
     let is_first = |vip: &IpAddr| !known.view.records.contains_key(&records::announced_key(*vip));
-    held.into_iter().partition(|(vip, _)| match known.address_checks.get(vip) {
+    held.into_iter().partition(|(vip, _)| match known.heard.address_checks.get(vip) {
         Some(AddressCheck::Blocked) => false,
         Some(AddressCheck::Clear) => true,
         Some(AddressCheck::Probing) | None => !is_first(vip),
@@ -339,7 +339,7 @@ fn in_use(known: &Knowledge<'_>) -> BTreeSet<IpAddr> {
     let is_ours = |vip: &IpAddr| known.view.holder(&ClaimKey::Vip(*vip)) == Some(known.me);
     let blocked =
         |(vip, check): (&IpAddr, &AddressCheck)| (*check == AddressCheck::Blocked).then_some(*vip);
-    known.address_checks.iter().filter_map(blocked).filter(is_ours).collect()
+    known.heard.address_checks.iter().filter_map(blocked).filter(is_ours).collect()
 }
 
 /// The MAC addresses of the other speakers. A late frame from one of them is not a conflict.

@@ -6,19 +6,19 @@
 
 mod answers;
 mod inputs;
+mod on_link;
 mod round;
 mod schedule;
 mod state;
 
 use std::time::Duration;
 
-use anyhow::{Context, bail};
-use herald_announcer::{AnnouncerHandle, DhcpHandle, LivenessHandle, PathHandle};
+use anyhow::Context;
 use herald_leader_election::{BootTime, ClaimKey, Handle, NodeName, clock};
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
 
-pub(crate) use self::inputs::Inputs;
+pub(crate) use self::inputs::{Hearing, Inputs};
+pub(crate) use self::on_link::OnLink;
 use self::state::{LastRound, Rounds, Unfinished};
 use crate::allocator::Config;
 use crate::election::fence::Fences;
@@ -30,27 +30,12 @@ use crate::interfaces::mode_rollout::Turns;
 use crate::interfaces::served::ServedInterfaces;
 use crate::process::free_memory;
 use crate::process::stop_signal::StopSignal;
-use crate::process::tasks::{open, why};
+use crate::process::tasks::Tasks;
 use crate::serve::socket::Request;
 use crate::speaker::driver::schedule::{self, Next, Schedule, Waiting};
 use crate::speaker::report::api_reports::ApiReports;
 use crate::speaker::report::flows::Flows;
 use crate::tenancy;
-
-/// The tasks the driver owns; the end of any one ends the process.
-pub(crate) struct Tasks {
-    pub links_task: JoinHandle<Result<(), herald_announcer::Error>>,
-    pub source_task: JoinHandle<Result<(), crate::source::WatchError>>,
-    pub announcer_task: JoinHandle<Result<(), herald_announcer::Error>>,
-    pub liveness_task: JoinHandle<Result<(), herald_announcer::Error>>,
-    pub paths_task: JoinHandle<Result<(), herald_announcer::Error>>,
-    pub dhcp_task: JoinHandle<Result<(), herald_announcer::Error>>,
-    pub election_task: JoinHandle<Result<(), herald_leader_election::Error>>,
-    pub status_task: JoinHandle<()>,
-    pub writer_task: JoinHandle<()>,
-    pub leases_task: JoinHandle<()>,
-    pub history_task: JoinHandle<()>,
-}
 
 /// What the driver writes to, and what it needs to know for that.
 pub(crate) struct Parts {
@@ -62,10 +47,7 @@ pub(crate) struct Parts {
     pub drain: Duration,
     pub interfaces: ServedInterfaces,
     pub flows: Flows,
-    pub announcer: AnnouncerHandle,
-    pub liveness: LivenessHandle,
-    pub paths: PathHandle,
-    pub dhcp: DhcpHandle,
+    pub link: OnLink,
     pub election: Handle,
     pub fences: Fences,
     /// The API server, if there is one.
@@ -74,7 +56,6 @@ pub(crate) struct Parts {
     pub leases: Option<Leases>,
 }
 
-/// The driver.
 pub(crate) struct Driver {
     parts: Parts,
     inputs: Inputs,
@@ -128,84 +109,65 @@ impl Driver {
             // deadline in the kernel.
             let Next { takes_changes, timer, memory } = self.next(now);
             tokio::select! {
-                changed = self.inputs.view.changed(), if takes_changes => {
-                    open("election", changed, &mut tasks.election_task).await?;
-                }
-                changed = self.inputs.early_view.changed(), if !takes_changes => {
-                    open("election", changed, &mut tasks.election_task).await?;
-                    self.look_for_urgent_changes();
-                    must_decide = false;
-                }
-                // Only its return matters here: the kernel and the announcer see to its end.
-                changed = self.inputs.deadline.changed(), if !self.last.has_session => {
-                    open("election", changed, &mut tasks.election_task).await?;
-                    must_decide = self.session_left().is_some();
-                }
-                changed = self.inputs.address_checks.changed(), if takes_changes => {
-                    open("announcer", changed, &mut tasks.announcer_task).await?;
-                }
-                // Without an API server nobody is told of conflicts.
-                changed = self.inputs.conflicts.changed(),
-                    if takes_changes && self.parts.cluster.is_some() =>
-                {
-                    open("announcer", changed, &mut tasks.announcer_task).await?;
-                }
-                changed = self.inputs.liveness.changed(), if takes_changes => {
-                    open("liveness prober", changed, &mut tasks.liveness_task).await?;
-                }
-                changed = self.inputs.paths.changed(), if takes_changes => {
-                    open("path prober", changed, &mut tasks.paths_task).await?;
-                }
-                changed = self.inputs.dhcp.changed(), if takes_changes => {
-                    open("DHCP client", changed, &mut tasks.dhcp_task).await?;
-                }
-                changed = self.inputs.snapshots.changed(), if takes_changes => {
-                    open("manifest watch", changed, &mut tasks.source_task).await?;
-                }
-                changed = self.inputs.links.changed() => {
-                    open("interface watch", changed, &mut tasks.links_task).await?;
-                }
-                changed = self.inputs.permission.changed() => {
-                    changed.context("the check for speakers that elect in another way ended")?;
-                }
-                Some(Request { ask, reply }) = requests.recv() => {
-                    // Sending fails if the client has closed the connection. The result of a request
-                    // shows as a change of the view.
-                    let _ = reply.send(self.answer(ask));
-                    must_decide = false;
-                }
-                () = self.parts.flows.ready() => {
-                    self.read_flows();
-                    must_decide = false;
-                }
-                () = self.parts.interfaces.filters_changed() => {
-                    self.parts.interfaces.stay_first();
-                    must_decide = false;
-                }
-                () = stop.received(), if self.unfinished.leaving_since.is_none() => {
-                    self.leave(clock::boot_now());
-                }
-                () = tokio::time::sleep(timer.unwrap_or_default()), if timer.is_some() => {
-                    // After a pause the changes that were collected start the round.
-                    must_decide = takes_changes;
-                }
-                () = tokio::time::sleep(memory.unwrap_or_default()), if memory.is_some() => {
-                    free_memory::return_to_kernel();
-                    self.schedule.memory_returned();
-                    must_decide = false;
-                }
-                ended = &mut tasks.links_task => bail!(why("interface watch", ended)),
-                ended = &mut tasks.source_task => bail!(why("manifest watch", ended)),
-                ended = &mut tasks.announcer_task => bail!(why("announcer", ended)),
-                ended = &mut tasks.liveness_task => bail!(why("liveness prober", ended)),
-                ended = &mut tasks.paths_task => bail!(why("path prober", ended)),
-                ended = &mut tasks.dhcp_task => bail!(why("DHCP client", ended)),
-                ended = &mut tasks.election_task => bail!(why("election", ended)),
-                ended = &mut tasks.writer_task => bail!("the writer ended: {ended:?}"),
-                ended = &mut tasks.leases_task => bail!("the task for Leases ended: {ended:?}"),
-                ended = &mut tasks.history_task => bail!("the history ended: {ended:?}"),
-                ended = &mut tasks.status_task => bail!("the status socket ended: {ended:?}"),
-            }
+                            changed = self.inputs.view.changed(), if takes_changes => {
+                                tasks.open(changed).await?;
+                            }
+                            changed = self.inputs.early_view.changed(), if !takes_changes => {
+                                tasks.open(changed).await?;
+                                self.look_for_urgent_changes();
+                                must_decide = false;
+                            }
+                            // Only its return matters here: the kernel and the announcer see to its end.
+                            changed = self.inputs.deadline.changed(), if !self.last.has_session => {
+                                tasks.open(changed).await?;
+                                must_decide = self.session_left().is_some();
+                            }
+                            changed = self.inputs.heard.changed(), if takes_changes => {
+                                tasks.open(changed).await?;
+                            }
+                            // Without an API server nobody is told of conflicts.
+                            changed = self.inputs.conflicts.changed(),
+                                if takes_changes && self.parts.cluster.is_some() =>
+                            {
+                                tasks.open(changed).await?;
+                            }
+                            changed = self.inputs.snapshots.changed(), if takes_changes => {
+                                tasks.open(changed).await?;
+                            }
+                            changed = self.inputs.links.changed() => {
+                                tasks.open(changed).await?;
+                            }
+                            changed = self.inputs.permission.changed() => {
+                                changed.context("the check for speakers that elect in another way ended")?;
+                            }
+                            Some(Request { ask, reply }) = requests.recv() => {
+                                // Sending fails if the client has closed the connection. The result of a request
+                                // shows as a change of the view.
+                                let _ = reply.send(self.answer(ask));
+                                must_decide = false;
+                            }
+                            () = self.parts.flows.ready() => {
+                                self.read_flows();
+                                must_decide = false;
+                            }
+                            () = self.parts.interfaces.filters_changed() => {
+                                self.parts.interfaces.stay_first();
+                                must_decide = false;
+                            }
+                            () = stop.received(), if self.unfinished.leaving_since.is_none() => {
+                                self.leave(clock::boot_now());
+                            }
+                            () = tokio::time::sleep(timer.unwrap_or_default()), if timer.is_some() => {
+                                // After a pause the changes that were collected start the round.
+                                must_decide = takes_changes;
+                            }
+                            () = tokio::time::sleep(memory.unwrap_or_default()), if memory.is_some() => {
+                                free_memory::return_to_kernel();
+                                self.schedule.memory_returned();
+                                must_decide = false;
+                            }
+            error = tasks.ended() => return Err(error),
+                        }
         }
     }
 

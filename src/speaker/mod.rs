@@ -7,7 +7,7 @@
 //!
 //! Read [`decide`] for what a decision depends on.
 
-pub(crate) mod config;
+mod config;
 pub mod decide;
 mod driver;
 mod report;
@@ -18,27 +18,27 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use anyhow::Context;
-use herald_announcer::{Announcer, Answering, Links};
+use futures_util::FutureExt;
 use herald_leader_election::NodeName;
-use tokio::sync::mpsc;
+use tokio::sync::watch;
 
+pub use self::config::{Config, Origin};
+use self::driver::{Driver, Hearing, Inputs, OnLink, Parts};
+use self::report::api_reports::{self, ApiReports, ApiServer};
+use self::report::flows::Flows;
 use crate::election::earlier_permission::Note;
 use crate::election::fence::Fences;
-use crate::election::{auto, start};
+use crate::election::start::{self, Started};
+use crate::election::{self, Election, auto};
 use crate::facts::Facts;
 use crate::history;
-use crate::interfaces::choose::choose;
 use crate::interfaces::own_prefix;
 use crate::interfaces::served::ServedInterfaces;
 use crate::kubernetes::own_daemon_set::OwnDaemonSet;
 use crate::process::stop_signal::StopSignal;
-use crate::serve::{metrics, page, socket};
-use crate::source;
+use crate::process::tasks::Tasks;
 use crate::source::kubernetes::saved::Place;
-pub use crate::speaker::config::{Config, Election, KeySource, Origin, RAFT_PORT};
-use crate::speaker::driver::{Driver, Inputs, Parts, Tasks};
-use crate::speaker::report::api_reports::{self, ApiReports, ApiServer};
-use crate::speaker::report::flows::Flows;
+use crate::source::{self, Snapshot};
 
 /// Runs until SIGTERM or SIGINT. Then it gives all claims away before it returns. If it is being
 /// uninstalled, it also takes its programs out of the kernel.
@@ -47,7 +47,7 @@ use crate::speaker::report::flows::Flows;
 ///
 /// What is missing to start, in one sentence; or the part that failed while running.
 pub async fn run(config: Config) -> anyhow::Result<()> {
-    start::check(&config)?;
+    start::check(&config.election)?;
     let stop = StopSignal::listen()?;
     let api = match &config.origin {
         Origin::Directory(_) => None,
@@ -56,10 +56,11 @@ pub async fn run(config: Config) -> anyhow::Result<()> {
         }
     };
     let daemon_set = api.as_ref().map(|it| &it.client);
-    let daemon_set = daemon_set.map(|it| OwnDaemonSet::follow(it.clone(), &config.namespace));
-    let (run_dir, pin_dir) = (config.run_dir.clone(), config.pin_dir.clone());
+    let daemon_set =
+        daemon_set.map(|it| OwnDaemonSet::follow(it.clone(), &config.election.namespace));
+    let (serve, pin_dir) = (config.serve.clone(), config.interfaces.pin_dir.clone());
     if uninstall::until_end(speak(config, api), daemon_set, stop).await? {
-        let _ = std::fs::remove_file(socket::path(&run_dir));
+        serve.remove_socket();
         take_off_programs(&pin_dir);
     }
     Ok(())
@@ -67,147 +68,101 @@ pub async fn run(config: Config) -> anyhow::Result<()> {
 
 /// Runs until the speaker is asked to end and has given all claims away.
 async fn speak(mut config: Config, api: Option<ApiServer>) -> anyhow::Result<()> {
-    let is_auto = matches!(config.election, Election::Auto(_));
-    let mut stop = StopSignal::listen()?;
-    let (links, links_task) =
+    let is_auto = config.election.election == Election::Auto;
+    let (mut stop, mut tasks) = (StopSignal::listen()?, Tasks::default());
+    let (links, task) =
         herald_announcer::links::watch().await.context("cannot watch the network interfaces")?;
-    let mut tenancy = config.tenancy.clone();
-    let (mut snapshots, source_task, client) = match (&config.origin, api) {
-        (Origin::Directory(directory), _) => {
-            let (snapshots, task) = source::watch_with(directory, config.reading.options).await?;
-            (snapshots, task, None)
-        }
-        (_, api) => {
-            let ApiServer { client, address, cluster } = api.context("there is no API server")?;
-            tenancy.api_server = address;
-            let watch = async {
-                auto::follow(&mut config, &client).await;
-                // Where Leases decide, no node answers without the API server anyway.
-                let saved = (!matches!(config.election, Election::Lease(_)))
-                    .then(|| Place { directory: config.state_dir.clone(), cluster });
-                let reading = source::kubernetes::Config { saved, ..config.reading.clone() };
-                let (mut snapshots, task) =
-                    source::kubernetes::watch(client.clone(), reading).await?;
-                auto::choose(&mut config, &client, &mut snapshots).await?;
-                anyhow::Ok((snapshots, task))
-            };
-            tokio::select! {
-                watched = watch => {
-                    let (snapshots, task) = watched?;
-                    (snapshots, task, Some(client))
-                }
-                () = stop.received() => return Ok(()),
-            }
-        }
+    tasks.add("interface watch", task);
+    let client = api.as_ref().map(|api| api.client.clone());
+    let mut snapshots = tokio::select! {
+        snapshots = read_cluster(&mut config, api, &mut tasks) => snapshots?,
+        () = stop.received() => return Ok(()),
     };
-    let Some(participants) =
-        start::prepare(&config, client.as_ref(), &mut snapshots, &mut stop).await?
-    else {
-        return Ok(());
-    };
-    let snapshots = own_prefix::follow(snapshots, links.clone(), config.node.clone());
-    let snapshot = snapshots.borrow().clone();
-    let node = snapshot.observed.nodes.get(&config.node);
-    let addresses = node.map(|node| node.addresses.clone()).unwrap_or_default();
-    let first_links: Arc<Links> = links.borrow().clone();
-    let interfaces = choose(&config.interfaces, &config.node, &addresses, &first_links)?;
-    let (mut served, kernel) = ServedInterfaces::open(
-        config.datapath.clone(),
-        (&config.pin_dir, &config.run_dir),
-        config.drain,
-        &interfaces,
+    let election::Config { node, namespace, state_dir, .. } = &config.election;
+    let participants = start::prepare(&config.election, client.as_ref(), &mut snapshots, &mut stop);
+    let Some(participants) = participants.await? else { return Ok(()) };
+    let snapshots = own_prefix::follow(snapshots, links.clone(), node.clone());
+    let (snapshot, first_links) = (snapshots.borrow().clone(), links.borrow().clone());
+    let (mut interfaces, kernel) = ServedInterfaces::open(
+        &config.interfaces,
+        node,
+        &config.serve.run_dir,
         (&snapshot, &first_links),
     )?;
     // A large cluster's takes memory, and soon there are newer ones.
     drop(snapshot);
-    let userspace = Arc::new(AtomicU64::new(0));
-    let (announcer, announcer_task) =
-        Announcer::start(links.clone(), Answering::Userspace, Arc::clone(&userspace));
-    let (liveness, liveness_task) = herald_announcer::liveness_prober::start(links.clone());
-    let (paths, paths_task) = herald_announcer::path_prober::start();
-    let (dhcp, dhcp_task) = herald_announcer::dhcp_client::start(links.clone());
-    let listener = socket::listen(&config.run_dir)
-        .with_context(|| format!("cannot listen at {}", socket::path(&config.run_dir).display()))?;
-    let me = NodeName::from(config.node.clone());
-    let facts = Facts::of(&first_links, &served.forwarding()).encode();
+    let (userspace, hearing) = (Arc::new(AtomicU64::new(0)), Hearing::default());
+    let link = OnLink::start(&links, &userspace, &hearing, &mut tasks);
+    let requests = config.serve.start(state_dir, &mut tasks).await?;
+
+    let facts = Facts::of(&first_links, &interfaces.forwarding()).encode();
     let fences = Fences::new(userspace, kernel);
-    let elected = start::start(&config, participants, client.clone(), facts, fences.clone())?;
-    let election = elected.handle;
-    let leases_task = match is_auto {
-        true => auto::ending_beside_others(elected.leases_task, elected.permission.clone()),
-        false => elected.leases_task,
-    };
+    let Started { handle: election, task, mut leases_task, leases, permission } =
+        start::start(&config.election, participants, client.clone(), facts, fences.clone())?;
+    if is_auto {
+        leases_task = auto::ending_beside_others(leases_task, permission.clone());
+    }
+    tasks.add("election", task);
+    tasks.add_plain("task for Leases", leases_task);
     fences.follow(election.view());
-    let (requests, report_requests) = mpsc::channel(4);
-    let metrics = metrics::bind(config.metrics_listen).await?;
-    let state_dir = config.state_dir.clone();
-    let status_task = tokio::spawn(async move {
-        tokio::select! {
-            () = socket::serve(listener, requests.clone()) => {}
-            () = metrics::serve(metrics, requests.clone()) => {}
-            () = page::serve(config.page_listen, state_dir, requests.clone()) => {}
-        }
-    });
-    tracing::info!(node = %me, interfaces = interfaces.join(","), "the speaker has started");
-    let own_client = client.clone();
-    let (cluster, writer_task) = match client {
-        Some(client) => {
-            let (cluster, task) =
-                ApiReports::start(client, &config.namespace, &config.node, election.deadline())
-                    .await;
-            (Some(cluster), task)
-        }
-        None => (None, tokio::spawn(std::future::pending())),
-    };
-    let tasks = Tasks {
-        history_task: tokio::spawn(history::keep(election.view(), config.state_dir.clone())),
-        writer_task,
-        leases_task,
-        links_task,
-        source_task,
-        announcer_task,
-        liveness_task,
-        paths_task,
-        dhcp_task,
-        election_task: elected.task,
-        status_task,
-    };
-    let inputs = Inputs::new(
-        links,
-        snapshots,
-        elected.permission,
-        &election,
-        &announcer,
-        (&liveness, &paths, &dhcp),
-    );
-    let raft_port = config.raft_port();
+    // It ends only with the election, which has the reason.
+    let history = history::keep(election.view(), state_dir.clone());
+    tasks.add_plain("history", tokio::spawn(history.then(|()| std::future::pending())));
+    let served: Vec<_> = interfaces.forwarding().into_keys().collect();
+    tracing::info!(%node, interfaces = served.join(","), "the speaker has started");
+
+    let mut cluster = None;
+    if let Some(client) = client.clone() {
+        let (reports, task) = ApiReports::start(client, namespace, node, election.deadline()).await;
+        tasks.add_plain("writer", task);
+        cluster = Some(reports);
+    }
+    let inputs = Inputs::new(links, snapshots, permission, &election, &link.announcer, &hearing);
+    let me = NodeName::from(node.clone());
     let parts = Parts {
-        me,
+        me: me.clone(),
         allocator: config.allocator,
-        tenancy,
-        raft_port,
-        drain: config.drain,
-        flows: Flows::open(served.datapath(), config.flow_samples),
-        interfaces: served,
-        announcer,
-        liveness,
-        paths,
-        dhcp,
+        tenancy: config.tenancy,
+        raft_port: config.election.raft_port(),
+        drain: config.interfaces.drain,
+        flows: Flows::open(interfaces.datapath(), config.flow_samples),
+        interfaces,
+        link,
         election,
         fences,
         cluster,
-        leases: elected.leases,
+        leases,
     };
-    let driver = Driver::new(parts, inputs);
-    let result = driver.run(tasks, report_requests, stop).await;
-    if let (Election::Raft, Some(client), Ok(())) = (config.election, own_client, &result) {
-        let node = NodeName::from(config.node);
-        let note = Note::beside_log(&config.state_dir);
-        note.remove_with_marker(client, &config.namespace, &node).await;
+    let result = Driver::new(parts, inputs).run(tasks, requests, stop).await;
+    if let (Election::Raft, Some(client), Ok(())) = (config.election.election, client, &result) {
+        Note::beside_log(state_dir).remove_with_marker(client, namespace, &me).await;
     }
-    // No process listens on the socket any more.
-    let _ = std::fs::remove_file(socket::path(&config.run_dir));
+    config.serve.remove_socket();
     result
+}
+
+/// Starts to watch the cluster. An API server also tells how the cluster elects, and which address is its own.
+async fn read_cluster(
+    config: &mut Config,
+    api: Option<ApiServer>,
+    tasks: &mut Tasks,
+) -> anyhow::Result<watch::Receiver<Arc<Snapshot>>> {
+    if let Origin::Directory(directory) = &config.origin {
+        let (snapshots, task) = source::watch_with(directory, config.reading.options).await?;
+        tasks.add("manifest watch", task);
+        return Ok(snapshots);
+    }
+    let ApiServer { client, address, cluster } = api.context("there is no API server")?;
+    config.tenancy.api_server = address;
+    auto::follow(&mut config.election, &client).await;
+    // Where Leases decide, no node answers without the API server anyway.
+    let saved = (config.election.election != Election::Lease)
+        .then(|| Place { directory: config.election.state_dir.clone(), cluster });
+    let reading = source::kubernetes::Config { saved, ..config.reading.clone() };
+    let (mut snapshots, task) = source::kubernetes::watch(client.clone(), reading).await?;
+    tasks.add("manifest watch", task);
+    auto::choose(&mut config.election, &client, &mut snapshots).await?;
+    Ok(snapshots)
 }
 
 /// Takes the programs out of the kernel after an uninstall. They would forward by what they know now

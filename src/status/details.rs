@@ -21,7 +21,6 @@ pub struct ServiceDetails {
     pub class: Option<String>,
     /// The labels of its pods.
     pub selector: BTreeMap<String, String>,
-    /// Its ports.
     pub ports: Vec<PortDetails>,
     /// Its endpoints, as the EndpointSlices name them.
     pub endpoints: Vec<EndpointDetails>,

@@ -32,7 +32,6 @@ reasons! {
 pub struct HolderRecord {
     /// When, as RFC 3339 in UTC.
     pub time: String,
-    /// The VIP.
     pub vip: IpAddr,
     /// Who held it before.
     pub from: Option<String>,

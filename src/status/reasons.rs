@@ -133,7 +133,6 @@ pub struct Group {
     pub title: &'static str,
     /// Where their labels are found.
     pub place: &'static str,
-    /// The reasons.
     pub reasons: Vec<Explained>,
 }
 
@@ -229,7 +228,7 @@ mod tests {
     fn golden_documentation_has_every_reason() {
         let mut text = String::new();
         for Group { title, place, reasons } in all() {
-            let _ = write!(text, "\n### {title}\n\nIn `{place}`.\n\n");
+            let _ = write!(text, "\n## {title}\n\nIn `{place}`.\n\n");
             text.push_str("| Reason | What it means | What to do |\n|---|---|---|\n");
             for Explained { label, sentence, remedy } in reasons {
                 let _ =
@@ -237,7 +236,7 @@ mod tests {
             }
         }
         text.push('\n');
-        assert_golden_section("README.md", "reasons", &text);
+        assert_golden_section("reasons.md", "reasons", &text);
     }
 
     #[test]

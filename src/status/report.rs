@@ -72,9 +72,7 @@ pub struct Outdated {
 /// How one interface carries traffic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Datapath {
-    /// The interface.
     pub interface: String,
-    /// The mode.
     pub mode: Named<Mode>,
     /// Why not a better mode, in words.
     pub reason: Option<String>,
@@ -100,7 +98,6 @@ pub struct Datapath {
 /// An interface that is not served, and by which replies may leave.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Uplink {
-    /// The interface.
     pub interface: String,
     /// Why replies that leave by it have the addresses of pods and not the VIP, if so.
     pub reason: Option<String>,
@@ -122,7 +119,6 @@ pub struct PathTest {
 /// A change of the data plane that the kernel refused. It is tried again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refusal {
-    /// The named reason.
     pub reason: Named<KernelRefusal>,
     /// What was tried, and what the kernel said.
     pub message: String,
@@ -194,7 +190,6 @@ pub struct Election {
 /// Why a speaker holds and announces nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Waits {
-    /// The named reason.
     pub reason: Named<WaitReason>,
     /// The same in words.
     pub message: String,
@@ -218,7 +213,6 @@ pub struct Lease {
 /// A node that takes part in raft.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// The node.
     pub node: String,
     /// Whether it votes; others only follow.
     pub voter: bool,
@@ -227,7 +221,6 @@ pub struct Member {
 /// A node that does not answer by raft.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unreached {
-    /// The node.
     pub node: String,
     /// Where it was asked, over TCP.
     pub address: SocketAddr,
@@ -265,7 +258,6 @@ pub struct Founding {
 /// One node's session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
-    /// The node.
     pub node: String,
     /// Grows with every session of the node.
     pub epoch: u64,
@@ -278,7 +270,6 @@ pub struct Session {
 /// One VIP.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Vip {
-    /// The address.
     pub address: IpAddr,
     /// The Service it belongs to, as `namespace/name`; several, with commas, where they share it.
     pub service: String,
@@ -349,7 +340,6 @@ pub struct Frames {
 pub struct Conflict {
     /// `blocked`: not announced because of it; `defended`: announced, and defended.
     pub state: Named<ConflictState>,
-    /// Its MAC.
     pub mac: String,
     /// The interface at which its frames come in.
     pub interface: String,
@@ -362,9 +352,7 @@ pub struct Conflict {
 /// A node that may not hold a VIP.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ineligible {
-    /// The node.
     pub node: String,
-    /// The named reason.
     pub reason: Named<IneligibleReason>,
 }
 
@@ -373,13 +361,11 @@ pub struct Ineligible {
 pub struct Backend {
     /// The pod.
     pub address: IpAddr,
-    /// Its port.
     pub port: u16,
     /// Its node, if known.
     pub node: Option<String>,
     /// The transport protocol.
     pub protocol: Named<Protocol>,
-    /// The Service's port.
     pub service_port: u16,
     /// Whether traffic is sent there.
     pub used: bool,
@@ -395,7 +381,6 @@ pub struct Backend {
 pub struct Service {
     /// `namespace/name`.
     pub name: String,
-    /// Its addresses.
     pub addresses: Vec<IpAddr>,
     /// The named reason for having none, or fewer than asked.
     pub reason: Option<Named<RefusalReason>>,
@@ -406,15 +391,12 @@ pub struct Service {
 /// One pool.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pool {
-    /// Its name.
     pub name: String,
     /// Whose rules it follows.
     pub kind: Named<PoolKind>,
     /// Services with an address from it.
     pub services: usize,
-    /// Its IPv4 addresses.
     pub ipv4: Addresses,
-    /// Its IPv6 addresses.
     pub ipv6: Addresses,
     /// The pool it shares addresses with, for which reason it gives none away.
     pub conflict: Option<String>,
@@ -435,7 +417,6 @@ impl Pool {
 pub struct Table {
     /// The name of the BPF map.
     pub map: String,
-    /// Its entries.
     pub entries: u64,
     /// How many it can have.
     pub capacity: u64,
@@ -445,7 +426,6 @@ pub struct Table {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Addresses {
-    /// All of them.
     pub total: u64,
     /// Those that a Service has.
     pub used: u64,

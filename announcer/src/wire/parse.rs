@@ -1,7 +1,7 @@
 //! What all parsers of this folder share: the reasons to refuse bytes, and access to bytes that
 //! cannot panic.
 
-use crate::reasons::reasons;
+use herald_reasons::reasons;
 
 reasons! {
     /// Why bytes are not a valid packet.

@@ -8,7 +8,7 @@ use clap::{Args, ValueEnum};
 use herald_leader_election::lease::LeaseTiming;
 use herald_leader_election::{Patience, Timing};
 
-use crate::speaker::{Election, KeySource, RAFT_PORT};
+use crate::election::{Config, Election, KeySource};
 
 /// How speakers elect who holds what.
 #[derive(Debug, Args)]
@@ -19,7 +19,7 @@ pub(super) struct ElectionArgs {
     /// (`herald status`: other_back_end). To change it, set the flag and restart all speakers; VIPs
     /// are not answered until the last of the old speakers has ended. `auto` never changes it.
     #[arg(long, value_enum)]
-    election: Option<Backend>,
+    election: Option<Election>,
     /// With raft: exactly these nodes vote (all others take part without a vote), or at most so
     /// many. More than half of the named nodes must be up for the first start. Default: voters are chosen
     /// and replaced automatically.
@@ -68,18 +68,6 @@ pub(super) struct ElectionArgs {
     lease_ttl: Option<Duration>,
 }
 
-/// Who decides about claims.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Backend {
-    /// The speakers among themselves; needs no API server.
-    Raft,
-    /// Leases in the API server; needs nothing else.
-    Lease,
-    /// As the cluster elects already. The first speakers choose raft if there is one node, or if there are at
-    /// least three and more than half of them reach each other at TCP port 7950; else Leases.
-    Auto,
-}
-
 /// Durations that go together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Profile {
@@ -95,68 +83,35 @@ enum Profile {
     Calm,
 }
 
-/// The settings that follow from the flags.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Settings {
-    pub election: Election,
-    pub voters: Vec<String>,
-    pub timing: Option<Timing>,
-    pub patience: Patience,
-    pub key: KeySource,
-    pub insecure_peers: bool,
-    pub raft_port: Option<u16>,
-    pub state_dir: PathBuf,
-}
-
-impl Settings {
-    /// Refuses to elect by raft without a key, unless that is asked for.
-    ///
-    /// # Errors
-    ///
-    /// What to do.
-    pub(super) fn check_key(&self) -> anyhow::Result<()> {
-        let is_safe = matches!(self.election, Election::Lease(_)) || self.key != KeySource::None;
-        ensure!(
-            is_safe || self.insecure_peers,
-            "raft has no key, so whoever reaches port {} could take every VIP: give all speakers the \
-             same --key-file (any secret text will do) or --key-secret, or --insecure-peers",
-            self.raft_port.unwrap_or(RAFT_PORT)
-        );
-        Ok(())
-    }
-}
-
 impl ElectionArgs {
     /// Checks the flags; `from_directory` if there is no API server.
     ///
     /// # Errors
     ///
     /// Why the flags do not go together.
-    pub(super) fn settings(self, from_directory: bool) -> anyhow::Result<Settings> {
-        let backend = self.election.unwrap_or({
-            if from_directory || !self.voters.is_empty() { Backend::Raft } else { Backend::Lease }
+    pub(super) fn settings(
+        self,
+        node: String,
+        namespace: String,
+        from_directory: bool,
+    ) -> anyhow::Result<Config> {
+        let election = self.election.unwrap_or({
+            if from_directory || !self.voters.is_empty() { Election::Raft } else { Election::Lease }
         });
-        let election = match backend {
-            Backend::Raft => {
-                self.refuse_lease_flags()?;
-                Election::Raft
-            }
-            Backend::Lease => {
+        match election {
+            Election::Raft => self.refuse_lease_flags()?,
+            Election::Lease => {
                 ensure!(
                     !from_directory,
                     "--election lease needs an API server, and --source is none: elect by raft"
                 );
                 self.refuse_raft_flags()?;
-                Election::Lease(self.lease_timing()?)
             }
-            Backend::Auto => {
-                ensure!(
-                    !from_directory,
-                    "--election auto asks an API server, and --source is none: elect by raft"
-                );
-                Election::Auto(self.lease_timing()?)
-            }
-        };
+            Election::Auto => ensure!(
+                !from_directory,
+                "--election auto asks an API server, and --source is none: elect by raft"
+            ),
+        }
         ensure!(
             !from_directory || self.key_secret.is_none(),
             "--key-secret needs an API server, and --source is none: use --key-file"
@@ -166,8 +121,11 @@ impl ElectionArgs {
             bail!("--heartbeat and --ttl do not go together: {error}");
         }
         let patience = self.patience(timing.unwrap_or(Timing::steady()))?;
-        Ok(Settings {
+        Ok(Config {
+            node,
+            namespace,
             election,
+            lease_timing: self.lease_timing()?,
             voters: self.voters,
             timing,
             patience,
@@ -274,27 +232,35 @@ mod tests {
         election: ElectionArgs,
     }
 
-    fn settings(line: &str, from_directory: bool) -> anyhow::Result<Settings> {
+    fn settings(line: &str, from_directory: bool) -> anyhow::Result<Config> {
         let words = std::iter::once("herald").chain(line.split_whitespace());
-        Line::try_parse_from(words)?.election.settings(from_directory)
+        Line::try_parse_from(words)?.election.settings(
+            "n1".into(),
+            "herald-system".into(),
+            from_directory,
+        )
     }
 
-    fn lease(renew: u64, ttl: u64) -> Election {
-        let [renew, ttl] = [renew, ttl].map(Duration::from_millis);
-        Election::Lease(LeaseTiming { renew, ttl })
+    #[test]
+    fn leases_have_the_timing_that_is_given() {
+        for (line, wanted) in
+            [("", [1500, 5000]), ("--lease-ttl 3s --lease-renew 800ms", [800, 3000])]
+        {
+            let LeaseTiming { renew, ttl } = settings(line, false).unwrap().lease_timing;
+            assert_eq!([renew, ttl], wanted.map(Duration::from_millis));
+        }
     }
 
     #[test]
     fn leases_decide_where_there_is_an_api_server_and_nobody_named_voters() {
         for (line, from_directory, wanted) in [
-            ("", false, lease(1500, 5000)),
-            ("--lease-ttl 3s --lease-renew 800ms", false, lease(800, 3000)),
+            ("", false, Election::Lease),
             ("--voters n1,n2", false, Election::Raft),
             ("--voters n1", true, Election::Raft),
             ("--election raft", false, Election::Raft),
             ("", true, Election::Raft),
-            ("--election lease", false, lease(1500, 5000)),
-            ("--election auto --key-file k", false, Election::Auto(LeaseTiming::default())),
+            ("--election lease", false, Election::Lease),
+            ("--election auto --key-file k", false, Election::Auto),
         ] {
             assert_eq!(settings(line, from_directory).unwrap().election, wanted, "{line}");
         }

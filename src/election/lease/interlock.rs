@@ -61,7 +61,6 @@ impl MarkerState {
 /// The marker of a raft speaker: a Lease that shows that the speaker exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Marker {
-    /// Its node.
     pub node: NodeName,
     /// What the speaker does.
     pub state: MarkerState,
@@ -72,7 +71,6 @@ pub struct Marker {
 /// The open session of a speaker by Leases.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Session {
-    /// Its node.
     pub node: NodeName,
     /// The version that was seen.
     pub version: Version,

@@ -66,7 +66,6 @@ pub fn read(lease: &Lease) -> Option<Marker> {
     Some(Marker { node: node.into(), state: state(lease), ttl: ttl(lease) })
 }
 
-/// The state of a marker.
 pub fn state(lease: &Lease) -> MarkerState {
     MarkerState::of(annotation(lease, STATE).unwrap_or_default())
 }

@@ -19,7 +19,6 @@ const LONGEST: usize = 253;
 /// Longest name of a node that has a Lease.
 pub const LONGEST_NODE: usize = LONGEST - NODE.len();
 
-/// The name of an object.
 pub fn name(key: &ObjectKey) -> String {
     match key {
         ObjectKey::Session(node) => format!("{NODE}{node}"),

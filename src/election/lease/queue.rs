@@ -30,7 +30,6 @@ pub enum Rank {
     Own,
     /// A session of another node.
     Other,
-    /// A claim.
     Claim,
     /// A claim whose Lease does not exist yet.
     New,

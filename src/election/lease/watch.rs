@@ -21,7 +21,6 @@ use super::object;
 /// The time between two attempts to watch.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// The watch.
 pub(super) struct Watch {
     api: Api<Lease>,
     /// A watch that shows nothing for this long is broken.

@@ -11,6 +11,7 @@ use super::super::write::{Severity, Target, Write};
 use crate::allocator::{AT_NODES, Assignment, Change, ChangeReason, Plan, Refusal, RefusalReason};
 use crate::desired::{Ineligible, Vip};
 use crate::observed::{FamilyPolicy, IpFamily, Observed, PoolKind, Service, ServiceName};
+use crate::reason::Clause;
 use crate::reason::Reason;
 
 /// The allocator's Events about a Service.
@@ -148,7 +149,6 @@ impl ServiceEvents<'_> {
 /// A foreign machine that uses a VIP, as one speaker has found it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Foreign {
-    /// Its MAC.
     pub mac: String,
     /// The interface at which its frames come in.
     pub interface: String,

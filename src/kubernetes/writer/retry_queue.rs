@@ -90,7 +90,6 @@ pub(super) enum Outcome {
     Failed,
 }
 
-/// The queue.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     entries: BTreeMap<Key, Entry>,

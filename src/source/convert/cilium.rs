@@ -17,7 +17,6 @@ use crate::api::{CiliumL2AnnouncementPolicySpec, CiliumLoadBalancerIPPoolSpec};
 use crate::observed::{AddressRange, Advertisement, CILIUM_PREFIX, Pattern, Pool, PoolKind};
 use crate::problem::Reason;
 
-/// A pool.
 pub fn pool(
     meta: &ObjectMeta,
     spec: &CiliumLoadBalancerIPPoolSpec,
@@ -91,7 +90,6 @@ fn range(block: &Block, path: &FieldPath, findings: &mut Findings) -> Option<Add
     }
 }
 
-/// A policy.
 pub fn policy(
     meta: &ObjectMeta,
     spec: &CiliumL2AnnouncementPolicySpec,

@@ -8,6 +8,7 @@
 
 mod address;
 mod advertisement;
+pub mod annotations;
 pub mod balancer;
 mod cilium;
 mod created;

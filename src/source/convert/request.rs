@@ -11,24 +11,14 @@ use k8s_openapi::api::core::v1::ServiceSpec;
 
 use super::super::tree::{FieldPath, quoted};
 use super::address;
+use super::annotations::{
+    CILIUM, CILIUM_GRANTS, CILIUM_KEY, CILIUM_PODS, METALLB, OTHERS, POOL, SHARED,
+};
 use super::findings::Findings;
 use crate::observed::{
     ADDRESSES, ANY_BY_DHCP, CiliumSharing, Grants, IpFamily, MOST_ADDRESSES, PREVIOUS, Service,
 };
 use crate::problem::Reason;
-
-const METALLB: [&str; 2] = ["metallb.io/loadBalancerIPs", "metallb.universe.tf/loadBalancerIPs"];
-const POOL: [&str; 2] = ["metallb.io/address-pool", "metallb.universe.tf/address-pool"];
-const SHARED: [&str; 2] = ["metallb.io/allow-shared-ip", "metallb.universe.tf/allow-shared-ip"];
-const CILIUM: [&str; 2] = ["lbipam.cilium.io/ips", "io.cilium/lb-ipam-ips"];
-const CILIUM_KEY: [&str; 2] = ["lbipam.cilium.io/sharing-key", "io.cilium/lb-ipam-sharing-key"];
-const CILIUM_GRANTS: [&str; 2] =
-    ["lbipam.cilium.io/sharing-cross-namespace", "io.cilium/lb-ipam-sharing-cross-namespace"];
-const CILIUM_PODS: &str = "lbipam.cilium.io/sharing-permit-different-pods";
-/// Annotations of products whose pools Herald does not read. They may request addresses of any
-/// pool.
-const OTHERS: [&str; 2] =
-    ["kube-vip.io/loadbalancerIPs", "serviceloadbalancer.kubernetes.io/ipaddress"];
 
 /// Reads all requests into the Service.
 pub fn requests(

@@ -55,7 +55,6 @@ reasons! {
 /// Where the state is saved.
 #[derive(Clone, Debug)]
 pub struct Place {
-    /// The directory.
     pub directory: PathBuf,
     /// A number that differs between clusters.
     pub cluster: u32,

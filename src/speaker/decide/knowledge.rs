@@ -16,7 +16,6 @@ use crate::tenancy;
 /// Everything known at one moment.
 #[derive(Clone, Copy, Debug)]
 pub struct Knowledge<'a> {
-    /// This node.
     pub me: &'a NodeName,
     /// The cluster, as its manifests say.
     pub observed: &'a Observed,
@@ -28,16 +27,10 @@ pub struct Knowledge<'a> {
     pub gateways: &'a BTreeSet<IpAddr>,
     /// Interfaces this speaker serves, each with whether XDP carries its traffic.
     pub interfaces: &'a BTreeMap<String, Forwarding>,
-    /// Whether anybody outside the cluster uses a VIP, as far as the announcer knows.
-    pub address_checks: &'a BTreeMap<IpAddr, AddressCheck>,
-    /// Whether nodes without a living speaker answer on the link, by their addresses.
-    pub liveness: &'a BTreeMap<IpAddr, Liveness>,
-    /// Whether packets come through other nodes, and which programs of this node they test.
-    pub paths: &'a PathKnowledge,
+    /// What the tasks on the link have found out.
+    pub heard: &'a Heard,
     /// What else this node tells the others about its data plane.
     pub told: &'a Told,
-    /// The addresses that the network's DHCP server has given to Services.
-    pub dhcp: &'a dhcp::Leases,
     /// The ports of this machine.
     pub ports: &'a Ports,
     /// Which Services are ours.
@@ -61,13 +54,18 @@ impl Knowledge<'_> {
     }
 }
 
-/// What is known about test packets.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PathKnowledge {
-    /// What became of those that this node sent through others, by their addresses.
-    pub states: PathStates,
-    /// When the programs were attached to each interface that has them.
-    pub attachments: BTreeMap<String, u32>,
+/// What the tasks on the link have found out. A new input of the driver is one more field here, and one call of
+/// `Hearing::follow` where its task starts.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Heard {
+    /// Whether anybody outside the cluster uses a VIP.
+    pub address_checks: Arc<BTreeMap<IpAddr, AddressCheck>>,
+    /// Whether other nodes' VIPs, and nodes without a living speaker, answer on the link.
+    pub liveness: Arc<BTreeMap<IpAddr, Liveness>>,
+    /// What became of the test packets that this node sent through others, by their addresses.
+    pub paths: PathStates,
+    /// The addresses that the network's DHCP server has given to Services.
+    pub dhcp: Arc<dhcp::Leases>,
 }
 
 /// What is known for Services at the nodes' own addresses.
@@ -82,6 +80,8 @@ pub struct Ports {
 /// What a node tells the others about its data plane, beside what its interfaces are.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Told {
+    /// When the programs were attached to each interface that has them.
+    pub attachments: BTreeMap<String, u32>,
     /// Interfaces from which nothing goes to pods on other nodes.
     pub own_pods: BTreeSet<String>,
     /// Whether it wants to attach native XDP.

@@ -7,15 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use herald_announcer::{AddressCheck, Links, Liveness};
+use herald_announcer::Links;
 use herald_leader_election::{NodeName, View};
 
 use super::decision::{Decision, Planned};
-use super::knowledge::{Database, Knowledge, PathKnowledge, Ports, Told};
+use super::knowledge::{Database, Heard, Knowledge, Ports, Told};
 use super::picture;
 use crate::allocator;
 use crate::desired;
-use crate::dhcp;
 use crate::facts::{Facts, Forwarding};
 use crate::observed::{Endpoints, Observed, ServiceName};
 use crate::shared::Shared;
@@ -41,11 +40,8 @@ pub(super) struct Basis {
     links: Links,
     gateways: BTreeSet<IpAddr>,
     interfaces: BTreeMap<String, Forwarding>,
-    address_checks: BTreeMap<IpAddr, AddressCheck>,
-    liveness: BTreeMap<IpAddr, Liveness>,
-    paths: PathKnowledge,
+    heard: Heard,
     told: Told,
-    dhcp: dhcp::Leases,
     ports: Ports,
     allocator: allocator::Config,
     tenancy: tenancy::Config,
@@ -63,11 +59,8 @@ impl Basis {
             links,
             gateways,
             interfaces,
-            address_checks,
-            liveness,
-            paths,
+            heard,
             told,
-            dhcp,
             ports,
             allocator,
             tenancy,
@@ -83,11 +76,8 @@ impl Basis {
             links: links.clone(),
             gateways: gateways.clone(),
             interfaces: interfaces.clone(),
-            address_checks: address_checks.clone(),
-            liveness: liveness.clone(),
-            paths: paths.clone(),
+            heard: heard.clone(),
             told: told.clone(),
-            dhcp: dhcp.clone(),
             ports: ports.clone(),
             allocator: allocator.clone(),
             tenancy: tenancy.clone(),

@@ -65,7 +65,7 @@ pub(super) fn gone(
     silent: &BTreeMap<NodeName, Option<(IpAddr, MacAddr)>>,
 ) -> BTreeSet<NodeName> {
     let is_gone = |node: &NodeName, asked: &Option<(IpAddr, MacAddr)>| match asked {
-        Some((address, _)) => known.liveness.get(address) == Some(&Liveness::Gone),
+        Some((address, _)) => known.heard.liveness.get(address) == Some(&Liveness::Gone),
         None => known.view.sessions[node].state == SessionState::Revoked,
     };
     let gone = silent.iter().filter(|(node, asked)| is_gone(node, asked));

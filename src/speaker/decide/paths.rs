@@ -28,7 +28,6 @@ const INTERVAL: Duration = Duration::from_secs(20);
 /// A test of an interface of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PathTest {
-    /// The interface.
     pub interface: String,
     /// The address that is tested.
     pub address: IpAddr,
@@ -116,7 +115,7 @@ impl<'a> Paths<'a> {
     /// What this node found out about those that it tests.
     pub fn reports(&self, tested: &Tested) -> BTreeMap<IpAddr, PathReport> {
         let report = |address: &IpAddr| {
-            let state = self.known.paths.states.get(address)?;
+            let state = self.known.heard.paths.get(address)?;
             let fault = state.fault.map(Into::into);
             Some((*address, PathReport { attachment: state.attachment, fault }))
         };

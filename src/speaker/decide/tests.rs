@@ -27,6 +27,14 @@ fn decide_with(
     decide_checked(observed, view, me, carrier, leaving, &address_checks)
 }
 
+/// Nobody else uses the VIP.
+pub(super) fn clear() -> Heard {
+    Heard {
+        address_checks: Arc::new([(VIP.into(), AddressCheck::Clear)].into()),
+        ..Heard::default()
+    }
+}
+
 fn decide_checked(
     observed: &Observed,
     view: &View,
@@ -39,7 +47,14 @@ fn decide_checked(
     let (me, links, view) = (node(me), links(me), Arc::new(view.clone()));
     decide(&Knowledge {
         leaving,
-        ..knowledge(&me, observed, &view, &links, &interfaces, address_checks)
+        ..knowledge(
+            &me,
+            observed,
+            &view,
+            &links,
+            &interfaces,
+            &Heard { address_checks: address_checks.clone().into(), ..Heard::default() },
+        )
     })
 }
 
@@ -59,10 +74,8 @@ pub(super) fn knowledge<'a>(
     view: &'a Arc<View>,
     links: &'a Links,
     interfaces: &'a BTreeMap<String, Forwarding>,
-    address_checks: &'a BTreeMap<IpAddr, AddressCheck>,
+    heard: &'a Heard,
 ) -> Knowledge<'a> {
-    static NOBODY: BTreeMap<IpAddr, Liveness> = BTreeMap::new();
-    static PATHS: LazyLock<PathKnowledge> = LazyLock::new(PathKnowledge::default);
     static TOLD: LazyLock<Told> = LazyLock::new(Told::default);
     static PORTS: LazyLock<Ports> = LazyLock::new(Ports::default);
     static ALLOCATOR: allocator::Config = allocator::Config {
@@ -75,7 +88,6 @@ pub(super) fn knowledge<'a>(
         ..tenancy::Config::default()
     });
     static NO_GATEWAYS: BTreeSet<IpAddr> = BTreeSet::new();
-    static NO_LEASES: dhcp::Leases = dhcp::Leases::new();
     Knowledge {
         me,
         observed,
@@ -83,11 +95,8 @@ pub(super) fn knowledge<'a>(
         links,
         gateways: &NO_GATEWAYS,
         interfaces,
-        address_checks,
-        liveness: &NOBODY,
-        paths: &PATHS,
+        heard,
         told: &TOLD,
-        dhcp: &NO_LEASES,
         ports: &PORTS,
         allocator: &ALLOCATOR,
         tenancy: &TENANCY,
@@ -227,13 +236,13 @@ fn makes_a_plan_only_if_the_decision_is_reported() {
     let (observed, view) = (observed(), claimed(view(1), ClaimKey::Allocator, 1).into());
     let (me, links) = (node(1), links(1));
     let interfaces = BTreeMap::from([("eth0".to_owned(), Forwarding::Programs)]);
-    let address_checks = BTreeMap::new();
+    let heard = Heard::default();
     for (database, is_reported, is_planned) in [
         (Database::ServiceStatus, true, true),
         (Database::ServiceStatus, false, false),
         (Database::Records, false, true),
     ] {
-        let known = knowledge(&me, &observed, &view, &links, &interfaces, &address_checks);
+        let known = knowledge(&me, &observed, &view, &links, &interfaces, &heard);
         let decided = decide(&Knowledge { database, is_reported, ..known });
         assert!(decided.allocates);
         assert_eq!(decided.plan.is_some(), is_planned, "{database:?} {is_reported}");
@@ -246,18 +255,10 @@ fn keeps_the_pods_of_a_node_that_lives_without_its_speaker() {
     view.sessions.get_mut(&node(3)).unwrap().state = SessionState::Revoked;
     let (view, address) = (view.into(), IpAddr::from([192, 168, 1, 13]));
     let with = |liveness: &[(IpAddr, Liveness)]| {
-        let liveness = liveness.iter().copied().collect();
-        decide(&Knowledge {
-            liveness: &liveness,
-            ..knowledge(
-                &node(1),
-                &observed(),
-                &view,
-                &links(1),
-                &BTreeMap::from([("eth0".to_owned(), Forwarding::Programs)]),
-                &BTreeMap::new(),
-            )
-        })
+        let heard =
+            Heard { liveness: Arc::new(liveness.iter().copied().collect()), ..Heard::default() };
+        let interfaces = BTreeMap::from([("eth0".to_owned(), Forwarding::Programs)]);
+        decide(&knowledge(&node(1), &observed(), &view, &links(1), &interfaces, &heard))
     };
     let pods = |decided: &Decision| decided.picture.services.values().next().unwrap().len();
     let asked = [(address, MacAddr(mac(3)))];
@@ -319,11 +320,8 @@ fn releases_the_vips_of_an_interface_that_goes_down() {
             links,
             gateways: &BTreeSet::new(),
             interfaces: &BTreeMap::from([("eth0".to_owned(), Forwarding::Programs)]),
-            address_checks: &BTreeMap::from([(IpAddr::from(VIP), AddressCheck::Clear)]),
-            liveness: &BTreeMap::new(),
-            paths: &PathKnowledge::default(),
+            heard: &clear(),
             told: &Told::default(),
-            dhcp: &BTreeMap::new(),
             ports: &Ports::default(),
             allocator: &allocator::Config::default(),
             tenancy: &tenancy::Config::default(),
@@ -405,14 +403,14 @@ proptest! {
         if is_allocator {
             cluster.view = claimed(cluster.view, ClaimKey::Allocator, 1);
         }
-        let (me, links, address_checks) = (node(1), links(1), BTreeMap::new());
+        let (me, links, heard) = (node(1), links(1), Heard::default());
         let interfaces = BTreeMap::from([("eth0".to_owned(), Forwarding::Programs)]);
         for (what, n, is_on) in edits {
             // Half of them change endpoints alone.
             cluster.edit(if what < 18 { what } else { 0 }, n, is_on);
             let view = Arc::new(cluster.view.clone());
             let known =
-                knowledge(&me, &cluster.observed, &view, &links, &interfaces, &address_checks);
+                knowledge(&me, &cluster.observed, &view, &links, &interfaces, &heard);
             let (database, is_reported) = (Database::ServiceStatus, n < 6);
             let known = Knowledge { database, is_reported, ..known };
             prop_assert_eq!(super::decide(&known, &mut memory), decide(&known));

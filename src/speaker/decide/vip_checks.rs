@@ -62,7 +62,8 @@ impl Reachability<'_> {
 
     /// Those of them that were not answered.
     pub fn unanswered(&self, asked: &BTreeMap<IpAddr, Target>) -> BTreeSet<IpAddr> {
-        let is_unanswered = |vip: &&IpAddr| self.known.liveness.get(vip) == Some(&Liveness::Gone);
+        let is_unanswered =
+            |vip: &&IpAddr| self.known.heard.liveness.get(vip) == Some(&Liveness::Gone);
         asked.keys().filter(is_unanswered).copied().collect()
     }
 
@@ -125,18 +126,20 @@ mod tests {
     use crate::facts::Forwarding;
     use crate::fixture::{VIP, assigned, claimed, links, mac, node, observed, view, vip_key};
     use crate::interfaces::mode_fallback::Unreached;
-    use crate::speaker::decide::Decision;
-    use crate::speaker::decide::tests::{decide, knowledge};
+    use crate::speaker::decide::tests::{clear, decide, knowledge};
+    use crate::speaker::decide::{Decision, Heard};
 
     fn decision(me: u8, view: &View, liveness: &[(IpAddr, Liveness)]) -> Decision {
         let interfaces = BTreeMap::from([("eth0".to_owned(), Forwarding::Programs)]);
-        let (me, links, liveness) = (node(me), links(me), liveness.iter().copied().collect());
-        let clear = BTreeMap::from([(VIP.into(), herald_announcer::AddressCheck::Clear)]);
-        let (observed, view) = (observed(), Arc::new(view.clone()));
-        decide(&Knowledge {
-            liveness: &liveness,
-            ..knowledge(&me, &observed, &view, &links, &interfaces, &clear)
-        })
+        let heard = Heard { liveness: Arc::new(liveness.iter().copied().collect()), ..clear() };
+        decide(&knowledge(
+            &node(me),
+            &observed(),
+            &Arc::new(view.clone()),
+            &links(me),
+            &interfaces,
+            &heard,
+        ))
     }
 
     /// Node 1 holds the VIP. These nodes have published that it was not answered.
@@ -173,7 +176,7 @@ mod tests {
     fn nobody_asks_while_the_election_stands_still() {
         let (view, me, links) = (Arc::new(held(&[])), node(2), links(2));
         let interfaces = BTreeMap::from([("eth0".to_owned(), Forwarding::Programs)]);
-        let clear = BTreeMap::from([(VIP.into(), herald_announcer::AddressCheck::Clear)]);
+        let clear = clear();
         let observed = observed();
         let asked = |has_session| {
             let known = knowledge(&me, &observed, &view, &links, &interfaces, &clear);

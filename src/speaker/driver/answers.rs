@@ -9,6 +9,7 @@ use herald_leader_election::{ClaimKey, MoveRefusal, NodeName, Refusal, View, clo
 
 use super::Driver;
 use crate::election::start::Leases;
+use crate::reason::Clause;
 use crate::reason::Reason;
 use crate::serve::socket::{Answer, Ask, Health, Reply};
 use crate::speaker::report::api_reports::ApiReports;
@@ -83,7 +84,7 @@ impl Driver {
 
     fn report(&mut self) -> Report {
         self.read_flows();
-        let mut counters = build_status::announcer(&self.parts.announcer.counters());
+        let mut counters = build_status::announcer(&self.parts.link.announcer.counters());
         let refused = self.parts.election.refusals();
         counters.extend(refused.into_iter().map(|(why, n)| (format!("peer_refused_{why}"), n)));
         match self.parts.interfaces.datapath().map(|datapath| datapath.counters()) {
@@ -122,7 +123,7 @@ impl Driver {
                     node_addresses::plan(observed, current, config, &facts)
                 };
                 let current = &decision.current;
-                let leases = (latest.dhcp.as_ref(), &BTreeSet::new());
+                let leases = (latest.heard.dhcp.as_ref(), &BTreeSet::new());
                 let (plan, _) = dhcp::plan(observed, current, config, leases, allocate);
                 Cow::Owned(decision.denials.explain(plan))
             }
@@ -147,7 +148,7 @@ impl Driver {
             tables,
             counters,
             flows: self.parts.flows.report(),
-            frames: self.parts.announcer.counters().vips,
+            frames: self.parts.link.announcer.counters().vips,
             problems: snapshot.problems.clone(),
             outdated: snapshot.outdated.as_ref(),
             conflicts: latest.conflicts.as_ref().clone(),

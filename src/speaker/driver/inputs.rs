@@ -4,16 +4,33 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use herald_announcer::dhcp_client::Leases;
-use herald_announcer::{
-    AddressCheck, AnnouncerHandle, Conflict, DhcpHandle, Links, LivenessHandle, NodeLiveness,
-    PathHandle, PathStates,
-};
+use herald_announcer::{AnnouncerHandle, Conflict, Links};
 use herald_leader_election::{BootTime, Handle, View};
 use tokio::sync::watch;
 
 use crate::election::lease::permission::Permission;
 use crate::source::Snapshot;
+use crate::speaker::decide::Heard;
+
+/// Collects the values of several tasks in one [`Heard`].
+#[derive(Default)]
+pub(crate) struct Hearing(watch::Sender<Heard>);
+
+impl Hearing {
+    /// Keeps a field equal to a channel's value. That ends with the channel's task, whose end the driver hears of.
+    pub(crate) fn follow<T>(&self, mut values: watch::Receiver<T>, field: fn(&mut Heard) -> &mut T)
+    where
+        T: Clone + Send + Sync + 'static,
+    {
+        let heard = self.0.clone();
+        values.mark_changed();
+        tokio::spawn(async move {
+            while values.changed().await.is_ok() {
+                heard.send_modify(|heard| *field(heard) = values.borrow_and_update().clone());
+            }
+        });
+    }
+}
 
 /// The channels.
 pub(crate) struct Inputs {
@@ -29,16 +46,10 @@ pub(crate) struct Inputs {
     pub early_view: watch::Receiver<Arc<View>>,
     /// When this node's session ends.
     pub deadline: watch::Receiver<Option<BootTime>>,
-    /// Whether anybody outside the cluster uses a VIP.
-    pub address_checks: watch::Receiver<Arc<BTreeMap<IpAddr, AddressCheck>>>,
+    /// What the tasks on the link have found out.
+    pub heard: watch::Receiver<Heard>,
     /// Machines outside the cluster that use a VIP.
     pub conflicts: watch::Receiver<Arc<BTreeMap<IpAddr, Conflict>>>,
-    /// Whether nodes without a running speaker answer on the link.
-    pub liveness: watch::Receiver<NodeLiveness>,
-    /// Whether packets come through other nodes.
-    pub paths: watch::Receiver<PathStates>,
-    /// The addresses that the network's DHCP server has given to Services.
-    pub dhcp: watch::Receiver<Leases>,
 }
 
 /// All values at one moment.
@@ -46,11 +57,8 @@ pub(super) struct Latest {
     pub links: Arc<Links>,
     pub snapshot: Arc<Snapshot>,
     pub view: Arc<View>,
-    pub address_checks: Arc<BTreeMap<IpAddr, AddressCheck>>,
+    pub heard: Heard,
     pub conflicts: Arc<BTreeMap<IpAddr, Conflict>>,
-    pub liveness: NodeLiveness,
-    pub paths: PathStates,
-    pub dhcp: Leases,
 }
 
 impl Inputs {
@@ -61,7 +69,7 @@ impl Inputs {
         permission: watch::Receiver<Permission>,
         election: &Handle,
         announcer: &AnnouncerHandle,
-        (liveness, paths, dhcp): (&LivenessHandle, &PathHandle, &DhcpHandle),
+        hearing: &Hearing,
     ) -> Self {
         Self {
             links,
@@ -70,11 +78,8 @@ impl Inputs {
             view: election.view(),
             early_view: election.view(),
             deadline: election.deadline(),
-            address_checks: announcer.address_checks(),
+            heard: hearing.0.subscribe(),
             conflicts: announcer.conflicts(),
-            liveness: liveness.liveness(),
-            paths: paths.states(),
-            dhcp: dhcp.leases(),
         }
     }
 
@@ -85,11 +90,8 @@ impl Inputs {
         self.permission.mark_unchanged();
         self.view.mark_unchanged();
         self.early_view.mark_unchanged();
-        self.address_checks.mark_unchanged();
+        self.heard.mark_unchanged();
         self.conflicts.mark_unchanged();
-        self.liveness.mark_unchanged();
-        self.paths.mark_unchanged();
-        self.dhcp.mark_unchanged();
     }
 
     /// The latest values.
@@ -98,11 +100,8 @@ impl Inputs {
             links: self.links.borrow().clone(),
             snapshot: self.snapshots.borrow().clone(),
             view: self.view.borrow().clone(),
-            address_checks: self.address_checks.borrow().clone(),
+            heard: self.heard.borrow().clone(),
             conflicts: self.conflicts.borrow().clone(),
-            liveness: self.liveness.borrow().clone(),
-            paths: self.paths.borrow().clone(),
-            dhcp: self.dhcp.borrow().clone(),
         }
     }
 }

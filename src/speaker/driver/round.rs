@@ -16,7 +16,7 @@ use crate::election::voters;
 use crate::interfaces::mode_fallback;
 use crate::interfaces::mode_rollout::Own;
 use crate::source::Snapshot;
-use crate::speaker::decide::{Database, Decision, Knowledge, PathKnowledge, Ports, Told, decide};
+use crate::speaker::decide::{Database, Decision, Knowledge, Ports, Told, decide};
 use crate::speaker::driver::schedule;
 use crate::speaker::report::node_events::DataPlaneState;
 use crate::status::KernelRefusal;
@@ -182,11 +182,8 @@ impl Driver {
 
     /// Decides; changes nothing else.
     pub(super) fn decide(&mut self, latest: &Latest, is_reported: bool) -> Decision {
-        let paths = PathKnowledge {
-            states: latest.paths.clone(),
-            attachments: self.parts.interfaces.attachments(),
-        };
         let told = Told {
+            attachments: self.parts.interfaces.attachments(),
             own_pods: self.parts.interfaces.own_pods(),
             turn: self.turns.wish(),
             next: self.turns.next().cloned(),
@@ -202,11 +199,8 @@ impl Driver {
             links: &latest.links,
             gateways: self.last.gateways.known(),
             interfaces: &self.parts.interfaces.forwarding(),
-            address_checks: &latest.address_checks,
-            liveness: &latest.liveness,
-            paths: &paths,
+            heard: &latest.heard,
             told: &told,
-            dhcp: &latest.dhcp,
             ports: &ports,
             allocator: &self.parts.allocator,
             tenancy: &self.parts.tenancy,
@@ -276,12 +270,12 @@ impl Driver {
         }) {
             let neighbourhood = Arc::new(decision.neighbourhood.clone());
             let announced = Arc::clone(&decision.announced);
-            self.parts.announcer.set_with_neighbourhood(announced, neighbourhood);
+            self.parts.link.announcer.set_with_neighbourhood(announced, neighbourhood);
         }
         if last.is_none_or(|last| last.asked != decision.asked) {
-            self.parts.liveness.set(BTreeMap::clone(&decision.asked));
+            self.parts.link.liveness.set(BTreeMap::clone(&decision.asked));
         }
-        self.parts.paths.set(decision.tested.clone());
+        self.parts.link.paths.set(decision.tested.clone());
         if self.hears_others() {
             self.parts.interfaces.set_unreached(&decision.unreachable, now);
         }
@@ -326,8 +320,8 @@ impl Driver {
     /// Has the DHCP client look after the addresses of Services, while this node is the allocator.
     fn lease_addresses(&self, decision: &Decision) {
         match (&decision.dhcp, decision.allocates) {
-            (Some(wanted), _) => self.parts.dhcp.set(Some(wanted.clone())),
-            (None, false) => self.parts.dhcp.set(None),
+            (Some(wanted), _) => self.parts.link.dhcp.set(Some(wanted.clone())),
+            (None, false) => self.parts.link.dhcp.set(None),
             // Nothing was planned in this round.
             (None, true) => {}
         }

@@ -17,7 +17,6 @@ use crate::shared::Shared;
 use crate::speaker::decide::{Decision, Memory, Put};
 use crate::status::KernelRefusal;
 
-/// The last round.
 #[derive(Default)]
 pub(super) struct LastRound {
     /// The last decision that was carried out. None until this process has a session of its own: until

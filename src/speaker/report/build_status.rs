@@ -20,7 +20,6 @@ use crate::status::{self, ElectionKind, KernelRefusal, StateReason};
 
 /// What a report is made of.
 pub struct Material<'a> {
-    /// This node.
     pub me: &'a NodeName,
     /// The election's view.
     pub view: &'a View,
@@ -68,7 +67,6 @@ pub struct Material<'a> {
     pub outdated: Option<&'a Outdated>,
 }
 
-/// The report.
 pub fn report(material: Material<'_>) -> status::Report {
     let facts = desired::facts(material.view);
     let askers = Askers::new(material.view, &facts);

@@ -38,7 +38,6 @@ impl OwnNames {
         self.0.extend(names.into_iter().map(|name| (name, now)));
     }
 
-    /// All of them.
     pub fn all(&mut self, now: BootTime) -> BTreeSet<String> {
         self.0.retain(|_, used| now.since(*used) < REMEMBERED);
         self.0.keys().cloned().collect()

@@ -11,7 +11,6 @@ use crate::status::report::{
 };
 use crate::status::{Mode, flows, peer_reasons};
 
-/// The lines.
 pub(super) fn lines(report: &Report) -> Vec<String> {
     let mut lines = vec![heading(&report.node, &report.election)];
     lines.extend(voters(&report.election));

@@ -36,6 +36,23 @@ fn no_files_import_each_other_in_a_circle() {
 }
 
 #[test]
+fn modules_import_only_from_those_that_the_library_names_before_them() {
+    let source = super::repository().join("src");
+    let text = fs::read_to_string(source.join("lib.rs")).unwrap();
+    let order: Vec<_> = text.split("[`").skip(1).filter_map(|it| it.split('`').next()).collect();
+    let place = |file: &Path| {
+        let first = file.strip_prefix(&source).unwrap().iter().next().unwrap().to_string_lossy();
+        let place = order.iter().position(|name| *name == first.trim_end_matches(".rs"));
+        place.unwrap_or_else(|| panic!("src/lib.rs does not name {first}"))
+    };
+    let mut upwards = imports(&modules::read(&source.join("lib.rs")));
+    for (file, imported) in &mut upwards {
+        imported.retain(|from, _| place(from) > place(file));
+    }
+    assert_eq!(describe(&[upwards], &source), "");
+}
+
+#[test]
 fn a_circle_is_found_and_a_parent_that_only_reexports_is_none() {
     let files = [
         ("lib.rs", "pub mod low;\nmod high;\npub use high::High;\nmod shapes;\nmod reader;\n"),

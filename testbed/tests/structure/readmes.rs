@@ -181,7 +181,7 @@ fn collect(directory: &Path, readmes: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(directory).unwrap().map(Result::unwrap) {
         let name = entry.file_name();
         let name = name.to_string_lossy();
-        if name == "README.md" {
+        if name.ends_with(".md") {
             readmes.push(entry.path());
         } else if !name.starts_with('.') && name != "target" && entry.file_type().unwrap().is_dir()
         {

@@ -5,8 +5,8 @@ use crate::election::records::announced_key;
 use crate::fixture::{VIP, assigned, claimed, links, mac, node, observed, served, view, vip_key};
 use crate::interfaces::mode_fallback::Unreached;
 use crate::speaker::decide::Decision;
-use crate::speaker::decide::PathKnowledge;
 use crate::speaker::decide::tests::{decide, knowledge};
+use crate::speaker::decide::{Heard, Told};
 
 /// When the programs of every node were attached.
 const ATTACHED: u32 = 30;
@@ -33,11 +33,11 @@ fn attached() -> View {
 
 fn decision(me: u8, view: &View) -> Decision {
     let attachments = BTreeMap::from([("eth0".to_owned(), ATTACHED)]);
-    let paths = PathKnowledge { attachments, ..PathKnowledge::default() };
-    let (me, links, interfaces, clear) = (node(me), links(me), served(), BTreeMap::new());
+    let told = Told { attachments, ..Told::default() };
+    let (me, links, interfaces, clear) = (node(me), links(me), served(), Heard::default());
     let (observed, view) = (observed(), Arc::new(view.clone()));
     let known = knowledge(&me, &observed, &view, &links, &interfaces, &clear);
-    decide(&Knowledge { paths: &paths, ..known })
+    decide(&Knowledge { told: &told, ..known })
 }
 
 /// Node n says this about node 1.
@@ -159,11 +159,11 @@ fn a_fault_of_one_address_family_leaves_the_interface_as_it_is() {
         let ours = links.by_name.get_mut("eth0").unwrap();
         ours.addresses.push(format!("{}/64", v6(1)).parse().unwrap());
         let attachments = BTreeMap::from([("eth0".to_owned(), ATTACHED)]);
-        let paths = PathKnowledge { attachments, ..PathKnowledge::default() };
-        let (me, interfaces, clear) = (node(1), served(), BTreeMap::new());
+        let told = Told { attachments, ..Told::default() };
+        let (me, interfaces, clear) = (node(1), served(), Heard::default());
         let (observed, view) = (observed(), Arc::new(view));
         let known = knowledge(&me, &observed, &view, &links, &interfaces, &clear);
-        decide(&Knowledge { paths: &paths, ..known }).unreachable.len()
+        decide(&Knowledge { told: &told, ..known }).unreachable.len()
     };
     assert_eq!((faults(&[]), faults(&[true]), faults(&[false])), (0, 0, 0));
     assert_eq!(faults(&[true, false]), 1);
@@ -194,11 +194,11 @@ fn unanswered_vips_of_one_address_family_are_no_fault_while_the_other_comes_thro
         let ours = links.by_name.get_mut("eth0").unwrap();
         ours.addresses.push(format!("{v6}/64").parse().unwrap());
         let attachments = BTreeMap::from([("eth0".to_owned(), ATTACHED)]);
-        let paths = PathKnowledge { attachments, ..PathKnowledge::default() };
-        let (me, interfaces, clear) = (node(1), served(), BTreeMap::new());
+        let told = Told { attachments, ..Told::default() };
+        let (me, interfaces, clear) = (node(1), served(), Heard::default());
         let (observed, view) = (observed(), Arc::new(view));
         let known = knowledge(&me, &observed, &view, &links, &interfaces, &clear);
-        decide(&Knowledge { paths: &paths, ..known }).unreachable.get("eth0").copied()
+        decide(&Knowledge { told: &told, ..known }).unreachable.get("eth0").copied()
     };
     assert_eq!(unreachable(None), Some(Unreached::Vips), "nothing is known of the other");
     assert_eq!(unreachable(Some(Some(PathFault::NotForwarded))), Some(Unreached::Vips));

@@ -9,7 +9,7 @@ use crate::fixture::{
     view,
 };
 use crate::observed::{Endpoint, EndpointPort, Observed, ServiceName, TargetPort};
-use crate::speaker::decide::{Database, PathKnowledge, Ports, Told};
+use crate::speaker::decide::{Database, Heard, Ports, Told};
 use crate::tenancy::Denials;
 
 const WEB: ServicePort =
@@ -42,11 +42,8 @@ fn pictured_among(observed: &Observed, facts: &BTreeMap<NodeName, Facts>) -> Pic
         links: &links(1),
         gateways: &BTreeSet::new(),
         interfaces: &BTreeMap::from([("eth0".to_owned(), Forwarding::Programs)]),
-        address_checks: &BTreeMap::new(),
-        liveness: &BTreeMap::new(),
-        paths: &PathKnowledge::default(),
+        heard: &Heard::default(),
         told: &Told::default(),
-        dhcp: &BTreeMap::new(),
         ports: &Ports::default(),
         allocator: &crate::allocator::Config::default(),
         tenancy: &crate::tenancy::Config::default(),

@@ -17,7 +17,6 @@ const RECENT: usize = 256;
 /// How many sums are kept: one for each Service, node and verdict.
 const SUMS: usize = 4096;
 
-/// The samples.
 #[derive(Debug, Default)]
 pub struct SampleStore {
     recent: VecDeque<Kept>,
@@ -108,7 +107,6 @@ impl SampleStore {
         counts.map(|(why, count)| (why.label().to_owned(), count)).collect()
     }
 
-    /// The sums.
     pub fn sums(&self) -> Vec<FlowSum> {
         let row = |(key, sum): (&Key, &Sum)| FlowSum {
             vip: key.vip,

@@ -17,11 +17,9 @@ use herald::election::records;
 use herald::facts::Forwarding;
 use herald::observed::{ALLOCATED_FROM, ASSIGNED};
 use herald::source::{ApiObject, Assembler, FileState, Kind, Snapshot, Tree};
-use herald::speaker::decide::{
-    Database, Decision, Knowledge, Memory, PathKnowledge, Ports, Told, decide,
-};
+use herald::speaker::decide::{Database, Decision, Heard, Knowledge, Memory, Ports, Told, decide};
 use herald::tenancy;
-use herald_announcer::{AddressCheck, Link, Links, Liveness, MacAddr};
+use herald_announcer::{AddressCheck, Link, Links, MacAddr};
 use herald_ebpf::Picture;
 use herald_leader_election::{Claim, ClaimKey, NodeName, Session, SessionState, View};
 use serde_json::{Value, json};
@@ -98,8 +96,7 @@ struct Speaker {
     links: Links,
     gateways: BTreeSet<IpAddr>,
     interfaces: BTreeMap<String, Forwarding>,
-    address_checks: BTreeMap<IpAddr, AddressCheck>,
-    liveness: BTreeMap<IpAddr, Liveness>,
+    heard: Heard,
     allocator: allocator::Config,
     tenancy: tenancy::Config,
     memory: Memory,
@@ -121,8 +118,12 @@ impl Speaker {
             links: links()?,
             gateways: BTreeSet::new(),
             interfaces: BTreeMap::from([(INTERFACE.to_owned(), Forwarding::Programs)]),
-            address_checks: vips.into_iter().map(|vip| (vip, AddressCheck::Clear)).collect(),
-            liveness: BTreeMap::new(),
+            heard: Heard {
+                address_checks: Arc::new(
+                    vips.into_iter().map(|vip| (vip, AddressCheck::Clear)).collect(),
+                ),
+                ..Heard::default()
+            },
             allocator: allocator::Config::default(),
             // All Services are in one namespace.
             tenancy: tenancy::Config {
@@ -142,11 +143,8 @@ impl Speaker {
             links: &self.links,
             gateways: &self.gateways,
             interfaces: &self.interfaces,
-            address_checks: &self.address_checks,
-            liveness: &self.liveness,
-            paths: &PathKnowledge::default(),
+            heard: &self.heard,
             told: &Told::default(),
-            dhcp: &BTreeMap::new(),
             ports: &Ports::default(),
             allocator: &self.allocator,
             tenancy: &self.tenancy,
