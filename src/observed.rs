@@ -80,6 +80,9 @@ pub struct Observed {
     /// Invalid objects of the configuration in an API server.
     #[serde(rename = "faulty", skip_deserializing)]
     pub invalid_objects: BTreeMap<ObjectKey, InvalidObject>,
+    /// Objects in an API server about which there is a warning.
+    #[serde(skip)]
+    pub warned_objects: BTreeMap<ObjectKey, InvalidObject>,
     /// What runs of other load balancers, by its object.
     #[serde(deserialize_with = "of_known_kinds")]
     pub other_balancers: BTreeMap<ObjectKey, OtherBalancer>,

@@ -118,6 +118,9 @@ reasons! {
         /// The text is not an address or a range of addresses.
         BadAddress = "bad_address"
             => "Write a range as 192.0.2.10-192.0.2.20 or 192.0.2.0/28.",
+        /// The CIDR begins below the address that is written, and those addresses are given away too.
+        HostBits = "cidr_with_host_bits"
+            => "Write the network's first address, or a range.",
         /// The first address of a range lies after the last.
         RangeReversed = "range_reversed"
             => "Exchange the two addresses.",

@@ -7,6 +7,7 @@
 pub(super) mod cluster;
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -20,7 +21,7 @@ use crate::allocator::{self, Assignment, Change, Config, NodeAddresses, Refusal}
 use crate::cli::Output;
 use crate::observed::ServiceName;
 use crate::problem::{Level, Problem};
-use crate::source::directory::{read_file, scan};
+use crate::source::directory::{read_file, read_stream, scan};
 use crate::source::{Assembler, FileState};
 pub use cluster::Deletion;
 
@@ -31,6 +32,7 @@ Examples:
   herald check pools.yaml             one file
   herald check pools.yaml web.yaml    files that are used together
   herald check manifests/             all *.yaml, *.yml and *.json of a directory
+  helm template . | herald check -    what another program writes
   herald check --output json manifests/ | jq '.problems[].message'
   herald check --against-cluster pools.yaml     which Services would get another address
   herald check --against-cluster --delete IPAddressPool/first
@@ -42,7 +44,7 @@ Addresses are what an empty cluster would assign; a running one keeps those it h
 Exit status: 0 without errors (warnings and notices are none), 1 with errors or if a Service in the
 cluster would get another address, 2 if the command itself was wrong.")]
 pub struct CheckArgs {
-    /// Manifest files, or directories of them.
+    /// Manifest files, or directories of them; `-` is the standard input.
     #[arg(required_unless_present = "delete", value_name = "FILE")]
     pub paths: Vec<PathBuf>,
     /// How to print the result.
@@ -159,8 +161,14 @@ fn read(path: &Path) -> anyhow::Result<BTreeMap<String, FileState>> {
             .map(|(file, state)| (name(&path.join(file)), state))
             .collect());
     }
-    let state = read_file(path)
-        .with_context(|| format!("cannot read {}: there is no such file", name(path)))?;
+    let state = match read_file(path) {
+        _ if path == Path::new("-") => read_stream(io::stdin()).context("cannot read the input")?,
+        Some(state) => state,
+        None if path.exists() => File::open(path)
+            .and_then(read_stream)
+            .with_context(|| format!("cannot read {}", name(path)))?,
+        None => anyhow::bail!("cannot read {}: there is no such file", name(path)),
+    };
     Ok(BTreeMap::from([(name(path), state)]))
 }
 

@@ -127,7 +127,10 @@ impl TrackedFile {
 
     /// The configuration object of an API server, if its newest version is rejected.
     fn invalid_object(&self) -> Option<(ObjectKey, InvalidObject)> {
-        let (key, subject) = self.subject.as_deref().filter(|_| self.is_rejected())?;
+        let (key, subject) = self
+            .subject
+            .as_deref()
+            .filter(|(key, _)| key.kind.is_configuration() && self.is_rejected())?;
         Some((key.clone(), InvalidObject { kept: self.in_force.is_some(), ..subject.clone() }))
     }
 
@@ -169,12 +172,9 @@ impl ApiObject {
         Some((name, conditions.unwrap_or_default().iter().map(Tree::to_json).collect()))
     }
 
-    /// For an object of the configuration, its identity and what else Events need.
+    /// Its identity and what else Events need.
     fn subject(&self) -> Option<(ObjectKey, InvalidObject)> {
         let Self { kind, tree } = self;
-        if !kind.is_configuration() {
-            return None;
-        }
         let stated = tree.field("apiVersion")?.text()?;
         let meta = tree.field("metadata")?;
         let text = |field: &str| Some(meta.field(field)?.text()?.to_owned());
@@ -428,6 +428,10 @@ impl Assembler {
             let references = unknown_references(name, tracked, &snapshot.observed);
             snapshot.problems.extend(references);
         }
+        let warned = snapshot.problems.iter().filter(|problem| problem.level == Level::Warning);
+        let files = warned.filter_map(|problem| self.files.get(&problem.location.as_ref()?.file));
+        snapshot.observed.warned_objects =
+            files.filter_map(|it| it.subject.as_deref().cloned()).collect();
         snapshot.problems.sort_by(|a, b| (&a.location, a.level).cmp(&(&b.location, b.level)));
         snapshot
     }

@@ -292,6 +292,17 @@ fn is_manifest(name: &str) -> bool {
     !temporary && matches!(extension, Some("yaml" | "yml" | "json"))
 }
 
+/// Reads a pipe, but no more of it than shows that it is too long.
+///
+/// # Errors
+///
+/// Those of the reader.
+pub fn read_stream(stream: impl io::Read) -> io::Result<FileState> {
+    let mut bytes = Vec::new();
+    io::copy(&mut stream.take(MAX_FILE_BYTES as u64 + 1), &mut bytes)?;
+    Ok(FileState::Bytes(bytes))
+}
+
 /// Reads one file or the target of a link. `None` if it does not exist any more or is not a regular
 /// file.
 pub fn read_file(path: &Path) -> Option<FileState> {

@@ -46,7 +46,8 @@ impl Reading {
         else {
             return;
         };
-        if (api_version, kind) == ("v1", "List") {
+        // Such as ServiceList, too.
+        if kind == "List" || kind.ends_with("List") && tree.field("items").is_some() {
             return self.list(file, tree);
         }
         let known = Kind::ALL.iter().find(|known| known.name() == kind);
@@ -111,8 +112,9 @@ impl Reading {
         // If only the version is unknown, the author probably expects the object to take effect.
         let belongs_here =
             known.is_some_and(|known| group(known.api_versions()[0]) == group(api_version));
-        let (level, message) = match known {
-            Some(known) if belongs_here => (
+        let (level, message) = match (known, convert::old_metallb::translation(tree)) {
+            (_, Some(translation)) => (Level::Warning, translation),
+            (Some(known), _) if belongs_here => (
                 Level::Warning,
                 format!(
                     "kind {kind} of {} is not supported yet; expected apiVersion {}",

@@ -28,6 +28,8 @@ pub struct SyntaxError {
 /// The first place at which the bytes are not UTF-8, not YAML, hold a key twice in one mapping, or
 /// are more deeply nested or larger in number than any real manifest.
 pub fn documents(bytes: &[u8]) -> Result<Vec<Tree>, SyntaxError> {
+    let wide = from_utf16(bytes);
+    let bytes = wide.as_ref().map_or(bytes, String::as_bytes);
     let text = std::str::from_utf8(bytes).map_err(|error| {
         let good = String::from_utf8_lossy(&bytes[..error.valid_up_to()]);
         SyntaxError { position: end_of(&good), message: "this is not UTF-8 text".to_owned() }
@@ -43,6 +45,17 @@ pub fn documents(bytes: &[u8]) -> Result<Vec<Tree>, SyntaxError> {
             SyntaxError { position, message: plain(&message) }
         })?;
     Ok(documents.into_iter().map(Tree::from).collect())
+}
+
+/// The text of a file as Windows PowerShell writes it, which kubectl reads too.
+fn from_utf16(bytes: &[u8]) -> Option<String> {
+    let unit = match bytes {
+        [0xff, 0xfe, ..] => u16::from_le_bytes,
+        [0xfe, 0xff, ..] => u16::from_be_bytes,
+        _ => return None,
+    };
+    let (pairs, []) = bytes.as_chunks() else { return None };
+    char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<_, _>>().ok()
 }
 
 /// Bounds on what is read. The largest real files are dumps of a cluster's Services: ten thousand

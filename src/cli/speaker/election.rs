@@ -171,10 +171,11 @@ impl ElectionArgs {
             Profile::Steady => Timing::steady(),
             Profile::Calm => Timing::calm(),
         };
-        Some(Timing {
-            heartbeat: self.heartbeat.unwrap_or(profile.heartbeat),
-            ttl: self.ttl.unwrap_or(profile.ttl),
-        })
+        let ttl = self.ttl.unwrap_or(profile.ttl);
+        // A short ttl that is given alone gets the heartbeat that goes with it.
+        let usual =
+            if self.profile.is_some() { profile.heartbeat } else { profile.heartbeat.min(ttl / 4) };
+        Some(Timing { heartbeat: self.heartbeat.unwrap_or(usual), ttl })
     }
 
     fn refuse_lease_flags(&self) -> anyhow::Result<()> {
@@ -287,6 +288,7 @@ mod tests {
         assert_eq!(settings("--voters n1", true).unwrap().timing, None);
         for (line, heartbeat, ttl) in [
             ("--ttl 700ms", 100, 700),
+            ("--ttl 180ms", 45, 180),
             ("--profile default", 100, 600),
             ("--profile normal", 45, 180),
             ("--profile fast", 25, 100),

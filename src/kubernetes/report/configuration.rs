@@ -1,8 +1,7 @@
 //! ConfigurationState: whether a component could use the configuration it was given.
 //!
 //! One object for each speaker, and one for whichever speaker allocates, under the name of
-//! MetalLB's controller. An invalid object also gets an Event. Problems of Services are not reported
-//! here, but at the Services.
+//! MetalLB's controller. An invalid object also gets an Event, and so does any object with a warning.
 
 use serde_json::json;
 
@@ -118,7 +117,27 @@ pub fn faults(observed: &Observed, problems: &[Problem]) -> Vec<Write> {
             message: format!("{}; {effect}", problem.message),
         })
     };
-    problems.iter().filter(is_error).filter_map(event).collect()
+    problems
+        .iter()
+        .filter(is_error)
+        .filter_map(event)
+        .chain(problems.iter().filter_map(|it| warning(observed, it)))
+        .collect()
+}
+
+/// A warning of `herald check`, as an Event on its object.
+fn warning(observed: &Observed, problem: &Problem) -> Option<Write> {
+    // Deprecated annotations have MetalLB's Event.
+    let is_told = problem.level == Level::Warning && problem.reason != Reason::Deprecated;
+    let key = problem.object.as_ref().filter(|_| is_told)?.key()?;
+    let object = observed.warned_objects.get(key)?;
+    Some(Write::Event {
+        about: Target::object(object.api_version, key),
+        uid: object.uid.clone(),
+        severity: Severity::Warning,
+        reason: "ConfigurationWarning",
+        message: problem.message.clone(),
+    })
 }
 
 const CONFIGURATION_INVALID: &str = "ConfigurationInvalid";

@@ -64,6 +64,18 @@ pub fn range(text: &str) -> Result<AddressRange, AddressProblem> {
     Ok(range)
 }
 
+/// A warning about a CIDR that stands for addresses below the one that is written.
+pub fn host_bits(text: &str) -> Option<String> {
+    let (written, prefix) = text.split_once('/')?;
+    let (first, last) = network(text).ok()?;
+    (address(written).ok()? != first).then(|| {
+        format!(
+            "{}: stands for {first} to {last}; expected {first}/{prefix}, or {written}-{last}",
+            quoted(text)
+        )
+    })
+}
+
 /// A network of clients, in CIDR notation; its host bits are ignored.
 pub fn source_range(text: &str) -> Result<IpNetwork, AddressProblem> {
     let wrong = || {
@@ -101,6 +113,14 @@ fn network(text: &str) -> Result<(IpAddr, IpAddr), AddressProblem> {
 }
 
 fn expected_range(text: &str) -> String {
+    // Word processors and web pages put in dashes and blanks that look right.
+    if let Some(strange) = text.chars().find(|letter| !letter.is_ascii()) {
+        let code = u32::from(strange);
+        return format!(
+            "{}: has the character U+{code:04X}; expected plain digits, blanks and \"-\"",
+            quoted(text)
+        );
+    }
     format!(
         "{}: not a range of addresses; expected a CIDR such as 192.0.2.0/28 or a range such as \
          192.0.2.10-192.0.2.20",

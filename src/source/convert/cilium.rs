@@ -81,6 +81,9 @@ fn range(block: &Block, path: &FieldPath, findings: &mut Findings) -> Option<Add
             return None;
         }
     };
+    if let Some(message) = address::host_bits(&text) {
+        findings.warning(path.clone().field(field), Reason::HostBits, message);
+    }
     match address::range(&text) {
         Ok(range) => Some(range),
         Err((reason, message)) => {

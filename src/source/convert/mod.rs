@@ -16,6 +16,7 @@ mod endpoints;
 mod exclusion;
 mod findings;
 mod node;
+pub mod old_metallb;
 mod pool;
 mod proxy;
 mod request;

@@ -76,6 +76,9 @@ fn ranges(addresses: &[String], findings: &mut Findings) -> (Vec<AddressRange>, 
             DHCP => Ok(AddressRange::one(ANY_BY_DHCP)),
             text => address::range(text),
         };
+        if let Some(message) = address::host_bits(text) {
+            findings.warning(path.clone(), Reason::HostBits, message);
+        }
         match range {
             Ok(range) => match ranges.iter().find(|known| known.overlaps(range)) {
                 // This is an error in MetalLB too. Cilium accepts it.

@@ -26,7 +26,7 @@ use crate::problem::Reason;
 pub fn service(service: &core::Service, findings: &mut Findings) -> Service {
     let empty = ServiceSpec::default();
     let spec = service.spec.as_ref().unwrap_or(&empty);
-    let load_balancer = spec.type_.as_deref() == Some("LoadBalancer");
+    let load_balancer = is_load_balancer(spec, findings);
     let namespace = service.metadata.namespace.as_deref().unwrap_or("default");
     let name = service.metadata.name.as_deref().unwrap_or_default();
     let annotations = service.metadata.annotations.clone().unwrap_or_default();
@@ -61,6 +61,21 @@ pub fn service(service: &core::Service, findings: &mut Findings) -> Service {
     let (families, policy) = families(spec, &typed, findings);
     (typed.ip_families, typed.family_policy) = (families, policy);
     typed
+}
+
+fn is_load_balancer(spec: &ServiceSpec, findings: &mut Findings) -> bool {
+    match spec.type_.as_deref() {
+        Some("LoadBalancer") => true,
+        None | Some("" | "ClusterIP" | "NodePort" | "ExternalName") => false,
+        Some(other) => {
+            let message = format!(
+                "{}: expected LoadBalancer, ClusterIP, NodePort or ExternalName",
+                quoted(other)
+            );
+            findings.error(FieldPath::spec("type"), Reason::BadValue, message);
+            false
+        }
+    }
 }
 
 /// Annotations by which load balancers say that they serve a Service, and their names.
@@ -194,10 +209,18 @@ fn ports(spec: &ServiceSpec, findings: &mut Findings) -> Vec<ServicePort> {
             protocol(listed.protocol.as_deref(), path.clone().field("protocol"), findings);
         let port = port_number(listed.port, path.clone().field("port"), findings);
         let target = match &listed.target_port {
-            None => port.map(TargetPort::Number),
+            None | Some(IntOrString::Int(0)) => port.map(TargetPort::Number),
             Some(IntOrString::Int(number)) => {
                 port_number(*number, path.clone().field("targetPort"), findings)
                     .map(TargetPort::Number)
+            }
+            Some(IntOrString::String(name)) if name.parse::<u32>().is_ok() => {
+                let message = format!(
+                    "{}: in quotes it is a port's name; expected {name} without them",
+                    quoted(name)
+                );
+                findings.error(path.clone().field("targetPort"), Reason::BadValue, message);
+                None
             }
             Some(IntOrString::String(name)) => Some(TargetPort::Name(name.clone())),
         };
@@ -257,8 +280,9 @@ fn session_affinity(spec: &ServiceSpec, findings: &mut Findings) -> SessionAffin
         None | Some("None" | "") => {
             if spec.session_affinity_config.is_some() {
                 let message = "has no meaning without affinity; expected sessionAffinity ClientIP";
+                // The API server drops it.
                 let path = FieldPath::spec("sessionAffinityConfig");
-                findings.error(path, Reason::BadValue, message);
+                findings.warning(path, Reason::BadValue, message);
             }
             SessionAffinity::None
         }

@@ -57,6 +57,14 @@ fn a_user_of_metallb_is_served_and_keeps_the_addresses() -> anyhow::Result<()> {
         let conflict = told(cluster, ["service", "after", "default"], "AddressConflict")?;
         let router = host("r1").context("no router")?.mac().to_string();
         assert!(conflict.contains("192.168.1.230") && conflict.contains(&router), "{conflict}");
+        cluster.kubectl(&[
+            "annotate",
+            "service",
+            "after",
+            "metallb.io/address-pools=first-pool",
+        ])?;
+        let misspelt = told(cluster, ["service", "after", "default"], "ConfigurationWarning")?;
+        assert!(misspelt.ends_with("expected metallb.io/address-pool"), "{misspelt}");
         let refused = cluster.apply(NO_ADDRESS);
         let refused = refused.err().context("nonsense was not refused")?;
         assert!(format!("{refused:#}").contains("spec.addresses[0]"), "{refused:#}");

@@ -1,6 +1,7 @@
 //! `herald check` as its users meet it: whole manifests in, what is printed out.
 
-use std::process::ExitCode;
+use std::io::Write;
+use std::process::{Command, ExitCode, Stdio};
 
 use clap::Parser;
 use herald::cli::check::{CheckArgs, run};
@@ -91,4 +92,65 @@ fn tells_a_wrong_command_from_wrong_manifests() {
     let delete = ["check", "--delete", "IPAddressPool/first"];
     assert!(Cli::try_parse_from(delete).is_err(), "deleted from where?");
     assert!(Cli::try_parse_from(delete.into_iter().chain(["--against-cluster"])).is_ok());
+}
+
+/// What the program prints of its standard input, and whether it finds no error.
+#[expect(clippy::unwrap_used, reason = "a part of tests")]
+fn piped(name: &str, bytes: &[u8]) -> (String, bool) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_herald"));
+    let mut child =
+        command.args(["check", name]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    child.stdin.take().unwrap().write_all(bytes).unwrap();
+    let output = child.wait_with_output().unwrap();
+    (String::from_utf8(output.stdout).unwrap(), output.status.success())
+}
+
+const WEB: &str = "\
+apiVersion: metallb.io/v1beta1
+kind: IPAddressPool
+metadata: {name: lan}
+spec: {addresses: [192.168.1.200-192.168.1.209]}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: web, annotations: {metallb.io/address-pool: lan}}
+spec: {type: LoadBalancer, ports: [{port: 80, targetPort: 8080}]}
+";
+
+#[test]
+fn reads_a_pipe_and_what_windows_writes() {
+    let windows = format!("\u{feff}{}", WEB.replace('\n', "\r\n"));
+    let wide: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for (name, bytes) in [("-", WEB.as_bytes()), ("/dev/stdin", windows.as_bytes()), ("-", &wide)] {
+        let (printed, success) = piped(name, bytes);
+        assert!(success && printed.contains("default/web  lan   192.168.1.200"), "{printed}");
+    }
+}
+
+#[test]
+fn names_what_people_mistype() {
+    for (right, typed, words, is_accepted) in [
+        ("address-pool:", "address-pools:", "expected metallb.io/address-pool\n", true),
+        ("-192.168.1.209", "/28", "stands for 192.168.1.192 to 192.168.1.207", true),
+        ("200-192", "200\u{2013}192", "U+2013", false),
+        ("LoadBalancer", "Loadbalancer", "expected LoadBalancer", false),
+        ("8080", "\"8080\"", "expected 8080 without", false),
+    ] {
+        let (printed, success) = piped("-", WEB.replace(right, typed).as_bytes());
+        assert!(printed.contains(words) && success == is_accepted, "{typed}: {printed}");
+    }
+}
+
+#[test]
+fn translates_the_old_configuration_of_metallb() {
+    let old = "{apiVersion: v1, kind: ConfigMap, metadata: {name: config}, data: {config: \
+               'address-pools: [{name: lan, protocol: layer2, addresses: [10.0.0.8/29]}]'}}";
+    let (printed, _) = piped("-", old.as_bytes());
+    let (_, pools) = printed.lines().next().unwrap().split_once("`: ").unwrap();
+    let service = WEB.split_once("---").unwrap().1;
+    let (printed, _) = piped("-", format!("{pools}\n---{service}").as_bytes());
+    assert!(
+        printed.ends_with("10.0.0.8\n\n1 file, 3 objects: 0 errors, 0 warnings\n"),
+        "{printed}"
+    );
 }
