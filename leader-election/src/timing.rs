@@ -29,6 +29,12 @@ impl Timing {
     /// Longest ttl: beyond it a dead node's VIPs are gone for longer than anybody waits.
     pub const LONGEST_TTL: Duration = Duration::from_secs(60);
 
+    /// The steps by which a cluster widens its timing by itself. No profile has their values, so they tell who chose.
+    pub const WIDENED: [Self; 2] = [
+        Self { heartbeat: Duration::from_millis(200), ttl: Duration::from_millis(1200) },
+        Self { heartbeat: Duration::from_millis(600), ttl: Duration::from_millis(3600) },
+    ];
+
     /// For wired networks and speakers that never wait for a CPU: a tenth of a second to a new holder. One
     /// lost heartbeat is forgiven, two in a row cost an election.
     pub fn fast() -> Self {

@@ -6,6 +6,7 @@
 
 mod bad_days;
 mod failover;
+mod fitting;
 mod joining;
 mod lan;
 mod large_clusters;

@@ -52,7 +52,7 @@ impl KeyCopy {
     }
 }
 
-/// The key in the Secret; made now if there is none yet. Writes the copy.
+/// The key in the Secret; if it has none, that of this node's copy or a new one. Writes the copy.
 ///
 /// # Errors
 ///
@@ -75,10 +75,15 @@ pub async fn read_or_make(
             return Ok(parsed);
         }
         let mut filled = secret;
-        let key = ByteString(new_key().context("cannot make a key")?.into_bytes());
+        // The Secret was deleted and made again: the speakers that run have the old key.
+        let old = std::fs::read(&copy.0).ok().filter(|text| Key::from_text(text).is_ok());
+        let key = ByteString(
+            old.map_or_else(|| new_key().map(String::into_bytes), Ok)
+                .context("cannot make a key")?,
+        );
         filled.data.get_or_insert_default().insert(ENTRY.to_owned(), key);
         match api.replace(name, &PostParams::default(), &filled).await {
-            Ok(_) => tracing::info!(secret = name, "made the key that the speakers share"),
+            Ok(_) => tracing::info!(secret = name, "wrote the key that the speakers share"),
             // Another speaker was first, and its key is the one.
             Err(kube::Error::Api(answer)) if answer.code == 409 => {}
             Err(error) => {
@@ -184,6 +189,12 @@ mod tests {
         assert_eq!(one, other.unwrap());
         assert_eq!(*server.refused.lock().unwrap(), 1);
         assert_eq!(one, key().await.unwrap(), "and so does one that starts later");
+        let made_again = Server::new(Value::Null, 1).client();
+        assert_eq!(
+            one,
+            read_or_make(made_again, "ns", "k", &copy).await.unwrap(),
+            "a deleted Secret gets it back"
+        );
         assert_eq!(copy.read(), Some(one), "also without the API server");
         assert_ne!(new_key().unwrap(), new_key().unwrap());
     }

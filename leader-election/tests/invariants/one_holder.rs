@@ -32,6 +32,15 @@ fn by_raft_while_the_timing_is_changed() {
     });
 }
 
+#[test]
+fn by_raft_while_the_timing_fits_itself() {
+    each_seed(0..300, |seed| {
+        let mut world = sim::random_faults::world_of(seed);
+        world.timing = None;
+        drop(sim::random_faults::run_world_with_faults(world, 12, |_| {}));
+    });
+}
+
 /// With every timing, and disks that take up to a second.
 #[test]
 fn by_raft_with_slow_disks() {

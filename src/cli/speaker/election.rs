@@ -26,7 +26,8 @@ pub(super) struct ElectionArgs {
     #[arg(long, value_name = "NUMBER|NAME,..", value_delimiter = ',')]
     voters: Vec<String>,
     /// With raft: the values of --heartbeat and --ttl where they are not given. Default: those that the
-    /// cluster has; a new one begins with `normal`. They can be changed node by node. All speakers go by
+    /// cluster has; a new one begins with `normal`, and widens them where nodes stall or frames get lost.
+    /// They can be changed node by node. All speakers go by
     /// those of the one that leads, once all know them.
     #[arg(long, value_enum)]
     profile: Option<Profile>,

@@ -58,7 +58,13 @@ fn voters(election: &Election) -> Option<String> {
 fn timing(timing: &Timing) -> String {
     let Timing { heartbeat_ms, ttl_ms, is_changing, .. } = timing;
     let changes = if *is_changing { ", not yet known to all members" } else { "" };
-    format!("timing: a heartbeat each {heartbeat_ms} ms, ttl {ttl_ms} ms{changes}")
+    let [heartbeat, ttl] = [*heartbeat_ms, *ttl_ms].map(std::time::Duration::from_millis);
+    let is_widened = herald_leader_election::Timing::WIDENED
+        .iter()
+        .any(|it| (it.heartbeat, it.ttl) == (heartbeat, ttl));
+    let why =
+        if is_widened { "; widened, because a node that was only late lost its VIPs" } else { "" };
+    format!("timing: a heartbeat each {heartbeat_ms} ms, ttl {ttl_ms} ms{changes}{why}")
 }
 
 /// How an interface carries traffic, why not in a better way, and what the fence dropped there.

@@ -18,7 +18,7 @@ use ::raft::eraftpb::Entry;
 
 use super::leadership::{Leadership, Reconfiguration, write_context};
 use super::state::{Core, Out};
-use crate::model::{BootTime, NodeName, SessionState};
+use crate::model::{BootTime, ClaimKey, NodeName, SessionState};
 use crate::raft::command::Command;
 use crate::raft::convert;
 use crate::raft::frame::{Frame, Renewal};
@@ -91,6 +91,7 @@ impl Core {
     }
 
     pub(super) fn take_renewal(&mut self, from: &NodeName, renewal: Renewal) {
+        self.fitting.renewed(from, self.timing().0.after, self.now);
         let Some(leadership) = &mut self.leadership else { return };
         let session = self.machine.sessions.get(from);
         // A higher epoch is a restarted process that is about to open its session.
@@ -160,6 +161,16 @@ impl Core {
         for (node, epoch) in silent {
             let proposed = self.propose(&Command::Revoke { node: node.clone(), epoch });
             if let Some(leadership) = self.leadership.as_mut().filter(|_| proposed) {
+                // A leader that hands on has no VIP, and may lose its session by it.
+                let mut holders = self
+                    .machine
+                    .claims
+                    .values()
+                    .filter(|it| matches!(it.key, ClaimKey::Vip(_)))
+                    .flat_map(|it| &it.holder);
+                if holders.any(|(holder, _)| *holder == node) {
+                    self.fitting.revoked(node.clone(), now);
+                }
                 leadership.revoking.insert((node, epoch));
             }
         }

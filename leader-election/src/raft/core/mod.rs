@@ -15,6 +15,7 @@ mod candidacy;
 mod candidacy_tests;
 mod config;
 mod disk;
+mod fitting;
 mod granting;
 mod handover;
 #[cfg(test)]
@@ -52,6 +53,7 @@ pub use self::state::Core;
 
 use self::candidacy::TRANSFER;
 use self::disk::{Disk, Part};
+use self::fitting::Fitting;
 use self::library::{NEVER, fresh_id, raft_node};
 use self::own_session::OwnSession;
 use self::state::{Candidacy, Joining, Out};
@@ -121,6 +123,7 @@ impl Core {
             wanted_timing,
             timing,
             timing_due: true,
+            fitting: Fitting::default(),
             patience,
             seed,
             joining: machine.members.is_empty().then(Joining::default),

@@ -10,6 +10,7 @@ use ::raft::RawNode;
 use super::action::Action;
 use super::config::Patience;
 use super::disk::{Disk, Part, Slowest};
+use super::fitting::Fitting;
 use super::leadership::Leadership;
 use super::own_session::OwnSession;
 use crate::model::{BootTime, NodeName, Wanted};
@@ -40,6 +41,7 @@ pub struct Core {
     pub(super) timing: Durations,
     /// The log may have a change of the timing that is not decided.
     pub(super) timing_due: bool,
+    pub(super) fitting: Fitting,
     pub(super) patience: Patience,
     pub(super) seed: u64,
     /// Until this node is a member.

@@ -66,12 +66,19 @@ impl Core {
         self.timing = in_force(self.wanted_timing, &self.machine, data());
     }
 
-    /// Does the next step towards the timing that this leader was started with. Once per heartbeat.
+    /// Does the next step towards the timing that this leader was started with, or else that fits. Once per heartbeat.
     pub(super) fn agree_on_timing(&mut self) {
         if self.raft.raft.raft_log.last_index() != self.machine.applied {
             return;
         }
-        let (agreed, wanted) = self.timing();
+        let (agreed, _) = self.timing();
+        if !agreed.is_settled() {
+            self.fitting.changes(self.now);
+        }
+        let elected = self.leadership.as_ref().map_or(self.now, |it| it.elected);
+        let wanted = self
+            .wanted_timing
+            .unwrap_or_else(|| self.fitting.next(agreed.after, elected, self.now));
         let next = match self.machine.timing() {
             None => agreed,
             Some(agreed) if !agreed.is_settled() => {

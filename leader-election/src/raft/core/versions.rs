@@ -13,6 +13,7 @@ use crate::refusals::Refusal;
 
 impl Core {
     pub(super) fn take_versions(&mut self, from: &NodeName, versions: Versions) {
+        self.fitting.greeted(from);
         self.spoken.insert(from.clone(), versions);
     }
 
