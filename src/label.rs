@@ -6,6 +6,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use herald_reasons::{Label, labels};
 
+/// Writes a value as its label, for `#[serde(serialize_with)]`.
+pub fn serialize<S: Serializer>(value: &impl Label, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(value.label())
+}
+
 /// A value in a report. Another version of Herald may have written a label that this one does not
 /// know; it is kept as it is.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

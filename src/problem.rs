@@ -64,6 +64,7 @@ pub struct Problem {
     /// Where it is, when it came from a file.
     pub location: Option<Location>,
     /// Which kind of problem it is.
+    #[serde(serialize_with = "crate::label::serialize")]
     pub reason: Reason,
     /// The field, the value found and what was expected, in words.
     pub message: String,

@@ -305,6 +305,7 @@ mod tests {
             name: "eth0".to_owned(),
             index: 2,
             mac: Some(MacAddr([2, 0, 0, 0, 0, 2])),
+            port_macs: Vec::new(),
             up: true,
             carrier: true,
             mtu: 1500,

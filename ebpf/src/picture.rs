@@ -162,6 +162,14 @@ pub struct Backend {
     pub is_local: bool,
 }
 
+impl herald_reasons::Label for Protocol {
+    const ALL: &'static [Self] = &[Self::Tcp, Self::Udp, Self::Sctp];
+
+    fn label(self) -> &'static str {
+        Self::label(self)
+    }
+}
+
 impl Protocol {
     /// The IP protocol number.
     pub const fn number(self) -> u8 {

@@ -112,15 +112,16 @@ impl Add<Duration> for BootTime {
     }
 }
 
-/// What became of a session.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum SessionState {
-    /// The node lives, as far as anybody may assume.
-    Open,
-    /// The node was silent for a ttl; its claims are free to be taken.
-    Revoked,
-    /// The node closed its session; its claims are free to be taken.
-    Closed,
+herald_reasons::labels! {
+    /// What became of a session.
+    pub enum SessionState {
+        /// The node lives, as far as anybody may assume.
+        Open = "open",
+        /// The node was silent for a ttl; its claims are free to be taken.
+        Revoked = "revoked",
+        /// The node closed its session; its claims are free to be taken.
+        Closed = "closed",
+    }
 }
 
 /// One node's liveness.

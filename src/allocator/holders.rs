@@ -93,7 +93,7 @@ impl<'a> Holders<'a> {
             Holder::Known(other) => {
                 let why = sharing::obstacle(kind, service, other)?;
                 let both =
-                    sharing::key(kind, service).is_some() && sharing::key(kind, other).is_some();
+                    sharing::is_asked_for(kind, service) && sharing::is_asked_for(kind, other);
                 Some(Obstacle { holder: &other.name, why: both.then_some(why) })
             }
             Holder::Exclusive(name) => Some(Obstacle { holder: name, why: None }),
@@ -105,14 +105,14 @@ impl<'a> Holders<'a> {
     /// be no node that can serve both.
     pub fn clashes(&self, service: &Service, kind: PoolKind) -> bool {
         let mut others = self.holders.values().filter(|holder| *holder.name() != service.name);
-        if sharing::key(kind, service).is_none() {
+        if !sharing::is_asked_for(kind, service) {
             return others.next().is_some();
         }
         match &self.index {
             Some(index) => index.clashes(service, kind, &self.holders),
             None => others.any(|holder| match holder {
                 Holder::Known(other) => {
-                    sharing::key(kind, other).is_none()
+                    !sharing::is_asked_for(kind, other)
                         || sharing::may_lack_common_node(kind, service, other)
                         || !service.ports_differ(other)
                 }

@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 use super::reasons::{ChangeReason, RefusalReason};
 use crate::observed::{IpFamily, ServiceName};
 use crate::reason::Clause;
-use crate::reason::Reason;
 
 /// The addresses of a Service. By MetalLB's rules they are all from one pool and at most one of
 /// each family; by Cilium's there may be any number, from any of its pools.
@@ -58,6 +57,7 @@ pub struct Plan {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Refusal {
     /// The named reason.
+    #[serde(serialize_with = "crate::label::serialize")]
     pub reason: RefusalReason,
     /// The reason in words, with names and addresses.
     pub message: String,
@@ -87,6 +87,7 @@ pub struct Change {
     /// What it has.
     pub to: Option<Assignment>,
     /// Why.
+    #[serde(serialize_with = "crate::label::serialize")]
     pub reason: ChangeReason,
 }
 

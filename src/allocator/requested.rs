@@ -2,11 +2,11 @@
 
 use std::net::IpAddr;
 
+use super::Assignment;
 use super::address_space::{AddressSpace, is_left_out};
 use super::plan::{Refusal, list};
 use super::reasons::RefusalReason;
 use super::request::{admits, may_combine, rank, refuse_closed_pool};
-use super::{Assignment, families};
 use crate::observed::{FamilyPolicy, IpFamily, Observed, Pool, PoolKind, Service};
 
 /// The addresses that the Service requests. `held` is what it has now. By MetalLB's rules it gets

@@ -10,7 +10,7 @@ use super::plan::Refusal;
 use super::reasons::{ChangeReason, RefusalReason};
 use super::request::admits;
 use super::{Assignment, Planner};
-use crate::observed::{ANY_BY_DHCP, IpFamily, PoolKind, Service, ServiceName};
+use crate::observed::{ANY_BY_DHCP, IpFamily, Service, ServiceName};
 
 impl<'a> Planner<'a> {
     /// What a Service is to have, with those of the addresses that it has now which it may keep beside that,

@@ -5,6 +5,11 @@ pub(super) use super::rules::Class;
 use super::rules::Labels;
 use crate::observed::{PoolKind, Service, TrafficPolicy};
 
+/// Whether the Service has a sharing key.
+pub(super) fn is_asked_for(kind: PoolKind, service: &Service) -> bool {
+    !matches!(Class::of(kind, service), Class::Alone)
+}
+
 /// Why two Services may not share an address. The text follows the word "because".
 pub(super) fn obstacle(kind: PoolKind, one: &Service, other: &Service) -> Option<&'static str> {
     let same_port = || (!one.ports_differ(other)).then_some("both listen on the same port");

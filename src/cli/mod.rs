@@ -26,7 +26,7 @@ pub use self::values::{Listen, Output};
 /// Load balancing for bare-metal Kubernetes on a local network.
 ///
 /// Gives Services of type LoadBalancer an address from a pool, makes exactly one node answer for
-/// it on the LAN, and carries the traffic to the pods with XDP.
+/// it on the LAN, and carries the traffic to the pods with eBPF programs, at tc or by XDP.
 #[derive(Debug, Parser)]
 #[command(name = "herald", version = VERSION, propagate_version = true)]
 pub struct Cli {

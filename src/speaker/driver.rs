@@ -32,7 +32,7 @@ use crate::process::free_memory;
 use crate::process::stop_signal::StopSignal;
 use crate::process::tasks::Tasks;
 use crate::serve::socket::Request;
-use crate::speaker::driver::schedule::{self, Next, Schedule, Waiting};
+use crate::speaker::driver::schedule::{Next, Schedule, Waiting};
 use crate::speaker::report::api_reports::ApiReports;
 use crate::speaker::report::flows::Flows;
 use crate::tenancy;

@@ -1,9 +1,5 @@
 //! The labels of states in a report.
 
-use herald_announcer::ConflictState;
-use herald_ebpf::Protocol;
-use herald_leader_election::SessionState;
-
 use crate::label::{Label, labels};
 use crate::observed::PoolKind;
 use crate::problem::Level;
@@ -141,18 +137,6 @@ labels! {
     }
 }
 
-impl Label for SessionState {
-    const ALL: &'static [Self] = &[Self::Open, Self::Revoked, Self::Closed];
-
-    fn label(self) -> &'static str {
-        match self {
-            Self::Open => "open",
-            Self::Revoked => "revoked",
-            Self::Closed => "closed",
-        }
-    }
-}
-
 impl Label for PoolKind {
     const ALL: &'static [Self] = &[Self::MetalLb, Self::Cilium];
 
@@ -161,22 +145,6 @@ impl Label for PoolKind {
             Self::MetalLb => "metallb",
             Self::Cilium => "cilium",
         }
-    }
-}
-
-impl Label for Protocol {
-    const ALL: &'static [Self] = &[Self::Tcp, Self::Udp, Self::Sctp];
-
-    fn label(self) -> &'static str {
-        Self::label(self)
-    }
-}
-
-impl Label for ConflictState {
-    const ALL: &'static [Self] = Self::ALL;
-
-    fn label(self) -> &'static str {
-        Self::label(self)
     }
 }
 

@@ -113,7 +113,7 @@ fetch() {
         sed -n 's/^ *Depends: \(linux-image-.*\)/\1/p')
     # Newer suites have the kernel and its modules in packages of their own, and below /usr.
     for part in "$package" $(apt_for "$architecture" cache depends "$package" |
-        sed -n 's/^ *Depends: \(linux-\(binary\|modules\)-.*\)/\1/p'); do
+        sed -n 's/^ *Depends: \(linux-\(base\|binary\|modules\)-.*\)/\1/p'); do
         unpack "$architecture" "$part" "$tree"
     done
     [ -e "$tree/lib" ] || ln -s usr/lib "$tree/lib"

@@ -8,7 +8,7 @@ use herald_ebpf::{Network, Picture, Policy, WhenEmpty};
 
 use crate::asks_model::{Asks, SOURCES};
 use crate::build::{arp, tagged};
-use crate::kernel::Kernel;
+use crate::kernel::{Kernel, can_arrive};
 use crate::model::Model;
 use crate::network::{echo, fragments, pieces_with_options, reply, too_big};
 use crate::{
@@ -119,10 +119,11 @@ fn never_rewrites_a_frame_wrongly() {
         let frames = FRAMES / rounds().len();
         for number in 0..frames {
             let seed = &seeds[random.below(seeds.len())];
-            let frame = match random.below(10) {
+            let mut tries = std::iter::repeat_with(|| match random.below(10) {
                 0 => random.noise(seed),
                 _ => random.mutate(seed),
-            };
+            });
+            let frame = tries.find(|frame| can_arrive(frame)).unwrap();
             let (action, out) = kernel.run(&frame);
             match model.judge(pods, &frame, action, &out) {
                 Ok(fate) => *fates.entry(fate).or_default() += 1,

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use crate::allocator::{self, Assignment, Config};
 use crate::observed::{CiliumIpam, Observed, Service, ServiceName};
 use crate::reason::Clause;
-use crate::reason::Reason;
 
 /// What becomes of a Service's addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]

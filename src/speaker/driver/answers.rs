@@ -10,7 +10,6 @@ use herald_leader_election::{ClaimKey, MoveRefusal, NodeName, Refusal, View, clo
 use super::Driver;
 use crate::election::start::Leases;
 use crate::reason::Clause;
-use crate::reason::Reason;
 use crate::serve::socket::{Answer, Ask, Health, Reply};
 use crate::speaker::report::api_reports::ApiReports;
 use crate::speaker::report::build_status::{self, Material, report};

@@ -9,7 +9,7 @@ use herald_ebpf::{Datapath, Fill};
 use herald_leader_election::{AgreedTiming, BootTime, ClaimKey, Founding, NodeName, Timing, View};
 
 use crate::allocator::{AT_NODES, Count, Plan};
-use crate::desired::{self, Backend, Vip};
+use crate::desired::{self, Candidate, Vip};
 use crate::facts::Facts;
 use crate::observed::{IpFamily, Observed, Pool};
 use crate::problem::Problem;
@@ -331,7 +331,7 @@ fn addresses(count: &Count, family: IpFamily) -> status::Addresses {
     status::Addresses { total: cut(total), used: cut(used) }
 }
 
-fn backend(backend: &Backend) -> status::Backend {
+fn backend(backend: &Candidate) -> status::Backend {
     status::Backend {
         address: backend.address.ip(),
         port: backend.address.port(),

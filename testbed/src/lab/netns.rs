@@ -116,7 +116,7 @@ pub(crate) fn sysctl(settings: &[(&str, &str)]) -> anyhow::Result<()> {
 /// # Errors
 ///
 /// What `ip` says.
-pub(crate) fn ip(lines: &str) -> anyhow::Result<()> {
+pub fn ip(lines: &str) -> anyhow::Result<()> {
     batch(&mut Command::new("ip"), lines)
 }
 
