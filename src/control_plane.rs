@@ -119,12 +119,12 @@ pub async fn run(config: Config) -> anyhow::Result<()> {
         let look_at = founding.map(|_| now + LOOK).or(look_at);
         let wait = look_at.map(|at| at.since(now));
         tokio::select! {
-                    changed = view.changed() => tasks.open(changed).await?,
-                    changed = server.changed() => changed.context("nobody looks at the API server")?,
-                    () = tokio::time::sleep(wait.unwrap_or_default()), if wait.is_some() => {}
-                    () = stop.received() => break,
-        error = tasks.ended() => return Err(error),
-                }
+            changed = view.changed() => tasks.open(changed).await?,
+            changed = server.changed() => changed.context("nobody looks at the API server")?,
+            () = tokio::time::sleep(wait.unwrap_or_default()), if wait.is_some() => {}
+            () = stop.received() => break,
+            error = tasks.ended() => return Err(error),
+        }
     }
     host.leave(&election, &me).await
 }

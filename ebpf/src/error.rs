@@ -32,7 +32,10 @@ pub enum Error {
         ahead_s: i64,
     },
     /// The object does not load: a kernel that is too old, or a missing capability.
-    #[error("cannot load the eBPF object (needs CAP_BPF, CAP_NET_ADMIN and Linux 5.15)")]
+    #[error(
+        "cannot load the eBPF object (needs CAP_BPF and CAP_NET_ADMIN; Linux 5.10 also needs \
+         LimitMEMLOCK=infinity in the unit of the container runtime)"
+    )]
     Load(#[source] Box<aya::EbpfError>),
     /// The kernel's verifier refuses a program; [`Error::verifier_log`] says why.
     #[error("the kernel's verifier refuses the program {name}")]

@@ -55,7 +55,7 @@ fn itself(report: &Report) -> Vec<Metric> {
         gauge("herald_datapath", "How an interface carries traffic.", modes.collect()),
         gauge(
             "herald_datapath_reason",
-            "Why an interface does not carry traffic with XDP in its driver.",
+            "Why an interface is not in the wanted mode, or has no programs.",
             reasons.collect(),
         ),
         gauge(

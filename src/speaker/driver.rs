@@ -109,65 +109,65 @@ impl Driver {
             // deadline in the kernel.
             let Next { takes_changes, timer, memory } = self.next(now);
             tokio::select! {
-                            changed = self.inputs.view.changed(), if takes_changes => {
-                                tasks.open(changed).await?;
-                            }
-                            changed = self.inputs.early_view.changed(), if !takes_changes => {
-                                tasks.open(changed).await?;
-                                self.look_for_urgent_changes();
-                                must_decide = false;
-                            }
-                            // Only its return matters here: the kernel and the announcer see to its end.
-                            changed = self.inputs.deadline.changed(), if !self.last.has_session => {
-                                tasks.open(changed).await?;
-                                must_decide = self.session_left().is_some();
-                            }
-                            changed = self.inputs.heard.changed(), if takes_changes => {
-                                tasks.open(changed).await?;
-                            }
-                            // Without an API server nobody is told of conflicts.
-                            changed = self.inputs.conflicts.changed(),
-                                if takes_changes && self.parts.cluster.is_some() =>
-                            {
-                                tasks.open(changed).await?;
-                            }
-                            changed = self.inputs.snapshots.changed(), if takes_changes => {
-                                tasks.open(changed).await?;
-                            }
-                            changed = self.inputs.links.changed() => {
-                                tasks.open(changed).await?;
-                            }
-                            changed = self.inputs.permission.changed() => {
-                                changed.context("the check for speakers that elect in another way ended")?;
-                            }
-                            Some(Request { ask, reply }) = requests.recv() => {
-                                // Sending fails if the client has closed the connection. The result of a request
-                                // shows as a change of the view.
-                                let _ = reply.send(self.answer(ask));
-                                must_decide = false;
-                            }
-                            () = self.parts.flows.ready() => {
-                                self.read_flows();
-                                must_decide = false;
-                            }
-                            () = self.parts.interfaces.filters_changed() => {
-                                self.parts.interfaces.stay_first();
-                                must_decide = false;
-                            }
-                            () = stop.received(), if self.unfinished.leaving_since.is_none() => {
-                                self.leave(clock::boot_now());
-                            }
-                            () = tokio::time::sleep(timer.unwrap_or_default()), if timer.is_some() => {
-                                // After a pause the changes that were collected start the round.
-                                must_decide = takes_changes;
-                            }
-                            () = tokio::time::sleep(memory.unwrap_or_default()), if memory.is_some() => {
-                                free_memory::return_to_kernel();
-                                self.schedule.memory_returned();
-                                must_decide = false;
-                            }
-            error = tasks.ended() => return Err(error),
-                        }
+                changed = self.inputs.view.changed(), if takes_changes => {
+                    tasks.open(changed).await?;
+                }
+                changed = self.inputs.early_view.changed(), if !takes_changes => {
+                    tasks.open(changed).await?;
+                    self.look_for_urgent_changes();
+                    must_decide = false;
+                }
+                // Only its return matters here: the kernel and the announcer see to its end.
+                changed = self.inputs.deadline.changed(), if !self.last.has_session => {
+                    tasks.open(changed).await?;
+                    must_decide = self.session_left().is_some();
+                }
+                changed = self.inputs.heard.changed(), if takes_changes => {
+                    tasks.open(changed).await?;
+                }
+                // Without an API server nobody is told of conflicts.
+                changed = self.inputs.conflicts.changed(),
+                    if takes_changes && self.parts.cluster.is_some() =>
+                {
+                    tasks.open(changed).await?;
+                }
+                changed = self.inputs.snapshots.changed(), if takes_changes => {
+                    tasks.open(changed).await?;
+                }
+                changed = self.inputs.links.changed() => {
+                    tasks.open(changed).await?;
+                }
+                changed = self.inputs.permission.changed() => {
+                    changed.context("the check for speakers that elect in another way ended")?;
+                }
+                Some(Request { ask, reply }) = requests.recv() => {
+                    // Sending fails if the client has closed the connection. The result of a request
+                    // shows as a change of the view.
+                    let _ = reply.send(self.answer(ask));
+                    must_decide = false;
+                }
+                () = self.parts.flows.ready() => {
+                    self.read_flows();
+                    must_decide = false;
+                }
+                () = self.parts.interfaces.filters_changed() => {
+                    self.parts.interfaces.stay_first();
+                    must_decide = false;
+                }
+                () = stop.received(), if self.unfinished.leaving_since.is_none() => {
+                    self.leave(clock::boot_now());
+                }
+                () = tokio::time::sleep(timer.unwrap_or_default()), if timer.is_some() => {
+                    // After a pause the changes that were collected start the round.
+                    must_decide = takes_changes;
+                }
+                () = tokio::time::sleep(memory.unwrap_or_default()), if memory.is_some() => {
+                    free_memory::return_to_kernel();
+                    self.schedule.memory_returned();
+                    must_decide = false;
+                }
+                error = tasks.ended() => return Err(error),
+            }
         }
     }
 

@@ -48,7 +48,8 @@ use crate::source::{self, Snapshot};
 /// What is missing to start, in one sentence; or the part that failed while running.
 pub async fn run(config: Config) -> anyhow::Result<()> {
     start::check(&config.election)?;
-    let stop = StopSignal::listen()?;
+    // Both listen before anything is waited for: who listens later misses a signal that came meanwhile.
+    let (speaker_stop, stop) = (StopSignal::listen()?, StopSignal::listen()?);
     let api = match &config.origin {
         Origin::Directory(_) => None,
         Origin::Kubernetes(kubeconfig) => {
@@ -59,7 +60,7 @@ pub async fn run(config: Config) -> anyhow::Result<()> {
     let daemon_set =
         daemon_set.map(|it| OwnDaemonSet::follow(it.clone(), &config.election.namespace));
     let (serve, pin_dir) = (config.serve.clone(), config.interfaces.pin_dir.clone());
-    if uninstall::until_end(speak(config, api), daemon_set, stop).await? {
+    if uninstall::until_end(speak(config, api, speaker_stop), daemon_set, stop).await? {
         serve.remove_socket();
         take_off_programs(&pin_dir);
     }
@@ -67,9 +68,13 @@ pub async fn run(config: Config) -> anyhow::Result<()> {
 }
 
 /// Runs until the speaker is asked to end and has given all claims away.
-async fn speak(mut config: Config, api: Option<ApiServer>) -> anyhow::Result<()> {
+async fn speak(
+    mut config: Config,
+    api: Option<ApiServer>,
+    mut stop: StopSignal,
+) -> anyhow::Result<()> {
     let is_auto = config.election.election == Election::Auto;
-    let (mut stop, mut tasks) = (StopSignal::listen()?, Tasks::default());
+    let mut tasks = Tasks::default();
     let (links, task) =
         herald_announcer::links::watch().await.context("cannot watch the network interfaces")?;
     tasks.add("interface watch", task);

@@ -101,6 +101,8 @@ for number in 1 2; do pod "$number"; done
 # Runs a speaker's command as a container's runtime does it: with the kernel's settings read-only, and
 # the BPF file system where the DaemonSet mounts it. Its log goes to the console.
 speaker() {
+    # Before 5.11 maps count as locked memory: this is LimitMEMLOCK=infinity in the unit of containerd.
+    case $(uname -r) in 5.10.*) ulimit -l unlimited ;; esac
     unshare -m sh -c '
         mount -o remount,ro,bind /sys
         mount --bind /proc/sys /proc/sys

@@ -29,7 +29,7 @@ fn a_vip_is_answered_for_on_the_interface_of_its_policy_alone() -> anyhow::Resul
             let rows = scenario.status(&holder)?.datapath;
             let modes: Vec<_> = rows.iter().map(|row| (&*row.interface, &*row.mode)).collect();
             assert_eq!(modes, [("eth0", "native"), ("eth1", "tc")]);
-            assert_eq!(rows[1].cause.as_deref(), Some("asked_for"));
+            assert_eq!(rows[1].cause, None, "tc is the usual mode and needs no reason");
             let lan = |scenario: &Scenario| who_has(&scenario.lab, vip);
             let backbone =
                 |scenario: &Scenario| who_has_on_backbone(&scenario.lab, vip, number(host));
