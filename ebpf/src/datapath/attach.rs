@@ -57,11 +57,15 @@ impl Datapath {
             // No pin says what of ours is there already.
             self.detach(interface);
         }
+        // An older version's program at the exit does not read `BRIEF`: it must be gone before flows begin there.
+        if self.has_xdp(interface) {
+            self.attach_tc(interface, Direction::Egress).inspect_err(|_| self.detach(interface))?;
+        }
         let attached = match wanted {
             Wanted::Only(mode) => self.attach_only(interface, mode),
             Wanted::Preferred(mode) => self.attach_best(interface, mode, moment),
         };
-        // Second: where XDP may not be, nothing of ours should be even for a moment.
+        // Else second: where XDP may not be, nothing of ours should be even for a moment.
         let attached = attached
             .and_then(|attached| self.attach_tc(interface, Direction::Egress).map(|()| attached));
         if attached.is_err() {
