@@ -60,7 +60,7 @@ seLinuxOptions:
 resources:
   requests:
     cpu: 50m
-    memory: 64Mi
+    memory: 96Mi
 nodeSelector:
   kubernetes.io/os: linux
 affinity: {}

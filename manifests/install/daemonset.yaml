@@ -82,7 +82,7 @@ spec:
         resources:
           requests:
             cpu: 50m
-            memory: 64Mi
+            memory: 96Mi
         ports:
         - name: metrics
           containerPort: 7947
