@@ -28,7 +28,8 @@ fn survive(packets: impl Fn(u8) -> &'static [u8]) {
 
 #[test]
 fn floods_of_syn_and_udp_push_no_connection_out() {
-    survive(|_| &[SYN]);
+    // The kernel drops entries that nobody has read first. A repeated SYN reads its entry, as a pod's answer would.
+    survive(|protocol| if protocol == TCP { &[SYN, SYN] } else { &[SYN] });
 }
 
 #[test]
