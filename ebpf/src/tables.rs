@@ -135,7 +135,9 @@ impl Tables {
                 was_away: true,
                 chunks: first.chunks,
             };
-            let named: BTreeSet<u16> = installed.slots.named().collect();
+            // Pods that only keep their flows have no slot, and neither may those by which other nodes are asked.
+            let listed = first.local.iter().take((first.here() + first.others()) as usize);
+            let named: BTreeSet<u16> = installed.slots.named().chain(listed.copied()).collect();
             for number in named {
                 let Some((entry, name)) = backend(number) else { continue };
                 let backend = Backend::of_entry(&entry);

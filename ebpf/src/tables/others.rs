@@ -29,11 +29,12 @@ pub(super) fn others(
     if !fits || protocol == Protocol::Sctp || !nodes.values().all(look) {
         return None;
     }
-    let ours = nodes.values().map(|(first, _)| first).find(|it| it.is_local).map(|it| it.address);
+    let ours = nodes.iter().find(|(_, (first, _))| first.is_local).map(|(mac, _)| *mac);
     let mut others: Vec<Backend> =
         nodes.into_values().map(|(first, _)| first).filter(|it| !it.is_local).collect();
-    // Not all nodes ask the same one first.
-    others.sort_by_key(|it| (ours.is_some_and(|ours| it.address < ours), it.address));
+    // Not all nodes ask the same one first. The order must not depend on pods: a search that is under way
+    // while they change would pass over a node.
+    others.sort_by_key(|it| (ours.is_some_and(|ours| it.node_mac < ours), it.node_mac));
     Some(others)
 }
 

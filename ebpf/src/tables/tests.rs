@@ -360,6 +360,18 @@ fn a_restart_moves_nothing_and_keeps_dirty_slots_dirty() {
 }
 
 #[test]
+fn after_a_restart_no_other_pod_gets_the_index_of_one_that_only_keeps_its_flows() {
+    let mut maps = Maps::default();
+    let _ = maps.update(&with(picture(&[(1, &[6])]), 1, draining(&[4])), at(0));
+    let before = maps.backends.clone();
+    maps.restart(at(1));
+    let _ = maps.update(&with(picture(&[(1, &[2, 6])]), 1, draining(&[4])), at(1));
+    for (number, entry) in before {
+        assert_eq!(maps.backends[&number], entry, "index {number}");
+    }
+}
+
+#[test]
 fn a_restart_while_a_table_grows_moves_nothing() {
     let (few, many): (Vec<u16>, Vec<u16>) = ((0..30).collect(), (0..50).collect());
     for done in [1, 12, 13, 15] {
