@@ -22,12 +22,12 @@ use anyhow::{Context, bail};
 use herald_announcer::own_address::{OwnAddresses, keep_kernel_quiet};
 use herald_announcer::{Announced, Announcer, AnnouncerHandle, Answering, Links, Neighbourhood};
 use herald_leader_election::{
-    ClaimKey, Handle, Key, NodeName, Patience, RaftConfig, View, Voters, Wanted, clock,
+    ClaimKey, Handle, Key, NodeName, Patience, RaftConfig, View, Wanted, clock,
 };
 
 use self::decide::{Decision, Known, Told, decide};
 use crate::election::fence::Fences;
-use crate::election::thread;
+use crate::election::{TwoNodes, thread, voters, witness};
 use crate::process::stop_signal::StopSignal;
 use crate::process::tasks::Tasks;
 
@@ -44,6 +44,8 @@ pub struct Config {
     pub port: u16,
     /// The port at which the nodes elect.
     pub raft_port: u16,
+    /// When one of two nodes goes on without the other.
+    pub two_nodes: TwoNodes,
     /// The key that they share.
     pub key_file: PathBuf,
     /// Where raft's log is.
@@ -75,7 +77,7 @@ pub async fn run(config: Config) -> anyhow::Result<()> {
     let addresses = OwnAddresses::open()?;
     let deadline = Arc::new(AtomicU64::new(0));
     let (announcer, announcer_task) =
-        Announcer::start(links, Answering::Userspace, Arc::clone(&deadline));
+        Announcer::start(links.clone(), Answering::Userspace, Arc::clone(&deadline));
     let (mut server, server_task) = server::watch(SocketAddr::new(own, config.port))?;
     let fences = Fences::new(deadline, None);
     let mac = first_links.by_name.get(&interface).and_then(|link| link.mac);
@@ -85,6 +87,7 @@ pub async fn run(config: Config) -> anyhow::Result<()> {
     tasks.add("interface watch", links_task);
     tasks.add("announcer", announcer_task);
     tasks.add("election", election_task);
+    tasks.add("witness", tokio::spawn(witness::run(election.clone(), links, config.two_nodes)));
     tasks.add_plain("watch of the API server", server_task);
     tracing::info!(node = %me, interface, "ready to answer for the control plane");
 
@@ -224,7 +227,7 @@ fn elect(config: &Config, me: &NodeName, own: IpAddr, fences: Fences) -> anyhow:
         node: me.clone(),
         listen: at(own),
         nodes: nodes.map(|(node, it)| (NodeName::from(node.clone()), at(*it))).collect(),
-        voters: Voters::Automatic,
+        voters: voters::voters(&[], config.two_nodes),
         patience: Patience::default(),
         state_dir: config.state_dir.clone(),
         timing: None,

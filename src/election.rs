@@ -11,8 +11,11 @@ pub mod records;
 pub(crate) mod released_claims;
 pub(crate) mod spread_addresses;
 pub(crate) mod start;
+pub(crate) mod state_dir;
 pub(crate) mod thread;
 pub(crate) mod urgent_claims;
 pub(crate) mod voters;
+pub(crate) mod watchdog;
+pub(crate) mod witness;
 
-pub use self::config::{Config, Election, KeySource};
+pub use self::config::{Config, Election, KeySource, TwoNodes};

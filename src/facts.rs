@@ -34,7 +34,7 @@ pub struct Facts {
     /// The gateways of its default routes. No Service gets such an address.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub gateways: BTreeSet<IpAddr>,
-    /// VIPs of other nodes that this node asked for on the link without getting an answer. `None` if
+    /// VIPs and addresses of other nodes that this node asked for on the link without getting an answer. `None` if
     /// its speaker is too old to ask.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unanswered: Option<BTreeSet<IpAddr>>,
@@ -121,6 +121,9 @@ pub struct Unusable {
     /// Its addresses with their prefix lengths. The kernel removes the IPv6 addresses of an
     /// interface that is down.
     pub addresses: Vec<IpNetwork>,
+    /// Its node takes it for usable, and other nodes get no answer there. Each node finds that out by itself.
+    #[serde(skip)]
+    pub is_unreached: bool,
 }
 
 impl Facts {
@@ -133,8 +136,7 @@ impl Facts {
             .filter_map(|(name, forwarding)| Some((links.by_name.get(name)?, *forwarding)));
         for (link, forwarding) in there {
             let (name, addresses) = (link.name.clone(), link.addresses.clone());
-            let is_usable = link.up && link.carrier && !link.is_enslaved && !link.no_arp;
-            match link.mac.filter(|_| is_usable) {
+            match link.mac.filter(|_| link.is_usable()) {
                 Some(mac) => {
                     let mac = mac.to_string();
                     let port_macs = link.port_macs.iter().map(ToString::to_string).collect();
@@ -150,7 +152,7 @@ impl Facts {
                     };
                     facts.interfaces.push(interface);
                 }
-                None => facts.unusable.push(Unusable { name, addresses }),
+                None => facts.unusable.push(Unusable { name, addresses, is_unreached: false }),
             }
         }
         facts
@@ -228,7 +230,7 @@ mod tests {
         let mut facts = facts("eth0", "02:00:00:00:01:0b", "192.168.1.11/24");
         assert_eq!(Facts::decode(&facts.encode()), facts);
         let addresses = vec!["10.0.0.12/24".parse().unwrap()];
-        facts.unusable = vec![Unusable { name: "eth1".into(), addresses }];
+        facts.unusable = vec![Unusable { is_unreached: false, name: "eth1".into(), addresses }];
         facts.interfaces[0].attachment = Some(5);
         let report = |label| PathReport { attachment: 5, fault: Some(Named::of(label)) };
         let reports = [("192.168.1.12", "not_forwarded"), ("fd00::12", "of_a_later_version")];

@@ -3,7 +3,6 @@
 
 pub(crate) mod choose;
 mod config;
-pub(crate) mod gateways;
 pub(crate) mod listening;
 pub mod mode_choice;
 pub(crate) mod mode_fallback;

@@ -31,6 +31,7 @@ pub mod election;
 pub mod facts;
 #[cfg(test)]
 mod fixture;
+mod gateways;
 #[cfg(test)]
 mod golden;
 mod history;

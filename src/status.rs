@@ -27,8 +27,8 @@ pub use self::details::{EndpointDetails, PortDetails, ServiceDetails};
 pub use self::diagnosis_reasons::DiagnosisReason;
 pub use self::flows::{Flow, FlowSum, Flows, Recent, line, table};
 pub use self::fold::fold;
-pub use self::history::{HolderChange, HolderRecord};
-pub use self::history_table::history_table;
+pub use self::history::{HolderChange, HolderRecord, TimingRecord};
+pub use self::history_table::{history_table, timing_table};
 pub use self::issues::{
     Issue, age_of_state, circumstances, is_served_by_other, is_without_backend, issues, node_issue,
     some,

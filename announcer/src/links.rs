@@ -58,6 +58,11 @@ pub struct Link {
 }
 
 impl Link {
+    /// Whether neighbours can be asked and answered here.
+    pub const fn is_usable(&self) -> bool {
+        self.up && self.carrier && !self.is_enslaved && !self.no_arp
+    }
+
     /// An Ethernet interface that is up, with a carrier and the usual MTU, and no addresses.
     pub fn ethernet(name: impl Into<String>, index: u32, mac: MacAddr) -> Self {
         Self {

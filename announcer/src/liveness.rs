@@ -52,7 +52,7 @@ impl Default for Timing {
 /// Who is asked for an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// The MAC that has the address.
+    /// The MAC that has the address; the broadcast address if any may.
     pub mac: MacAddr,
     /// Who hears the requests. For its own address a node is asked alone: it may just be booting.
     pub hearers: Hearers,
@@ -151,7 +151,11 @@ impl LivenessChecks {
     /// of the node.
     fn receive(&mut self, answer: Answer, now: Duration) {
         let such = self.nodes.get_mut(&answer.address);
-        let Some(node) = such.filter(|node| node.target.mac == answer.mac) else { return };
+        let Some(node) =
+            such.filter(|node| [answer.mac, MacAddr::BROADCAST].contains(&node.target.mac))
+        else {
+            return;
+        };
         self.has_changed |= node.liveness != Liveness::Alive;
         node.liveness = Liveness::Alive;
         node.unanswered = 0;

@@ -4,9 +4,10 @@
 //! While there is no node to check, no socket is open. A request says nothing but where this node itself
 //! is, so it needs no session.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
@@ -17,7 +18,7 @@ use crate::clock::boot_now;
 use crate::error::Error;
 use crate::links::{Link, Links};
 use crate::liveness::{Input, Liveness, LivenessChecks, Target, Timing};
-use crate::question::{self, Answer, Asker};
+use crate::question::{self, Answer, Asker, Hearers};
 use crate::socket::{Kind, PacketSocket};
 use crate::wire::MacAddr;
 
@@ -66,6 +67,34 @@ pub fn start(
         listening: JoinSet::new(),
     };
     (handle, tokio::spawn(prober.run()))
+}
+
+/// Asks everybody for these addresses, and returns those that are answered. Takes 0.4 s, or until they `suffice`.
+///
+/// # Errors
+///
+/// As the task of [`start`].
+pub async fn answered(
+    links: watch::Receiver<Arc<Links>>,
+    addresses: &BTreeSet<IpAddr>,
+    suffice: impl Fn(&BTreeSet<IpAddr>) -> bool,
+) -> Result<BTreeSet<IpAddr>, Error> {
+    let (handle, task) = start(links);
+    let (delay, interval) = (Duration::ZERO, Duration::from_secs(60));
+    let target = Target { mac: MacAddr::BROADCAST, hearers: Hearers::Everybody, delay, interval };
+    handle.set(addresses.iter().map(|address| (*address, target)).collect());
+    let alive = |all: &NodeLiveness| -> BTreeSet<IpAddr> {
+        all.iter().filter(|(_, it)| **it == Liveness::Alive).map(|(address, _)| *address).collect()
+    };
+    let is_done = |all: &NodeLiveness| {
+        let known = all.values().filter(|it| **it != Liveness::Unknown);
+        known.count() == addresses.len() || suffice(&alive(all))
+    };
+    let found = handle.liveness().wait_for(is_done).await.map(|all| alive(&all));
+    match found {
+        Ok(found) => Ok(found),
+        Err(_) => task_ended(task.await).and(Err(Error::LinksEnded)),
+    }
 }
 
 /// Answers that can wait. More are dropped, because the next request brings them again.
@@ -195,8 +224,7 @@ impl LivenessProber {
 /// The MAC of the link and the addresses to ask for on it. `None` if there are none, or if the link
 /// is not usable.
 fn on(link: &Link, wanted: &BTreeMap<IpAddr, Target>) -> Option<(u32, (MacAddr, Asked))> {
-    let is_usable = link.up && link.carrier && !link.is_enslaved && !link.no_arp;
-    let mac = link.mac.filter(|_| is_usable)?;
+    let mac = link.mac.filter(|_| link.is_usable())?;
     let near =
         |ip: &IpAddr| Some((*ip, link.own_address_near(*ip, |own| wanted.contains_key(&own))?));
     let addresses: Asked = wanted.keys().filter_map(near).collect();

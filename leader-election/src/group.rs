@@ -6,6 +6,7 @@ use crate::model::{BootTime, NodeName};
 use crate::raft::agreed_timing::AgreedTiming;
 use crate::timing::Timing;
 use crate::unreached::Unreached;
+use crate::witness::Missing;
 
 /// Who takes part in raft.
 #[derive(Clone, Debug, Default)]
@@ -16,6 +17,8 @@ pub(crate) struct Group {
     pub(crate) founding: Option<Founding>,
     /// The timing that was agreed on, and the one that this speaker was started with.
     pub(crate) timing: Option<(AgreedTiming, Timing)>,
+    /// The other one of two nodes, while it is missing.
+    pub(crate) missing: Option<Missing>,
     /// Nodes that do not answer.
     pub(crate) unreached: Unreached,
 }

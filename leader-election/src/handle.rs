@@ -18,6 +18,7 @@ use crate::raft::agreed_timing::AgreedTiming;
 use crate::refusals::Refusals;
 use crate::request::Request;
 use crate::timing::Timing;
+use crate::witness::{Missing, Witness};
 
 /// A handle on the running election. When the last one is dropped, it closes.
 #[derive(Clone, Debug)]
@@ -155,6 +156,34 @@ impl Handle {
         }
         self.ask(Request::Recover);
         Ok(())
+    }
+
+    /// Returns while the other one of two nodes is missing. The caller then asks on the network, and tells
+    /// [`Handle::witness`]. Never returns where nobody votes, or after the election's end.
+    pub async fn missing(&self) -> Missing {
+        if let Some(mut group) = self.group.clone()
+            && let Ok(group) = group.wait_for(|group| group.missing.is_some()).await
+            && let Some(missing) = &group.missing
+        {
+            return missing.clone();
+        }
+        std::future::pending().await
+    }
+
+    /// Says what the network has answered.
+    pub fn witness(&self, witness: Witness) {
+        self.ask(Request::Witness(witness));
+    }
+
+    /// Says that the rest of this process stands still. If another node can take claims, this one ends its session,
+    /// and opens none before [`Handle::works`].
+    pub fn stands_still(&self) {
+        self.ask(Request::StandsStill);
+    }
+
+    /// Ends [`Handle::stands_still`].
+    pub fn works(&self) {
+        self.ask(Request::Works);
     }
 
     /// Hands one claim over, which the caller has silenced: to the node it was asked to move to

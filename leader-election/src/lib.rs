@@ -25,6 +25,7 @@ mod refusals;
 mod request;
 mod timing;
 mod unreached;
+mod witness;
 
 pub use error::Error;
 pub use group::Founding;
@@ -39,3 +40,4 @@ pub use raft::{Key, KeyError, Patience, RaftConfig, Voters, start, start_with_ke
 pub use refusals::Refusal;
 pub use request::Request;
 pub use timing::{Timing, TimingError};
+pub use witness::{Finding, Missing, Witness};

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use crate::model::{ClaimKey, Guard, NodeName, Wanted};
+use crate::witness::Witness;
 
 /// One request to this node's election.
 #[derive(Clone, Debug)]
@@ -34,6 +35,13 @@ pub enum Request {
     Drain,
     /// Go on without the voters that do not answer: they are lost for good. Only raft has such.
     Recover,
+    /// What the network says while the other one of two nodes is missing. Only raft asks.
+    Witness(Witness),
+    /// The rest of this process stands still, so it would not announce what it is given. Only raft can go on
+    /// without it.
+    StandsStill,
+    /// The rest of this process works again.
+    Works,
     /// Close the session, hand leadership on, stop.
     Close,
 }

@@ -58,3 +58,14 @@ fn a_crash_or_a_long_absence_widens_nothing() {
         assert_eq!(in_force(&world), Timing::normal(), "seed {seed}");
     });
 }
+
+#[test]
+fn one_node_that_stands_still_widens_its_timing() {
+    let mut world = World::new(1, 1, 1, IDEAL);
+    (world.voters, world.timing) = (Voters::Witnessed, None);
+    for _ in 0..5 {
+        world.run_for(10_000 * MS);
+        world.freeze(0, 300 * MS);
+    }
+    assert_eq!(in_force(&world), Timing::WIDENED[0]);
+}

@@ -11,6 +11,7 @@ use clap::{Args, ValueEnum};
 use herald_leader_election::Key;
 
 use crate::control_plane::{self, Config};
+use crate::election::TwoNodes;
 
 /// Answer for the address of the control plane, on one of its nodes at a time.
 ///
@@ -79,9 +80,12 @@ struct AddressArgs {
     /// The port of the API servers.
     #[arg(long, value_name = "PORT", default_value_t = 6443)]
     port: u16,
-    /// The TCP port at which the nodes decide who answers.
+    /// The TCP and UDP port at which the nodes decide who answers.
     #[arg(long, value_name = "PORT", default_value_t = 7951)]
     raft_port: u16,
+    /// With two nodes: when one goes on without the other [default: gateway].
+    #[arg(long, value_enum, value_name = "RULE")]
+    two_nodes: Option<TwoNodes>,
     /// File with the key that the nodes share.
     #[arg(long, value_name = "FILE", default_value = "/etc/kubernetes/herald.key")]
     key_file: PathBuf,
@@ -113,6 +117,7 @@ impl AddressArgs {
             interface: self.interface.clone(),
             port: self.port,
             raft_port: self.raft_port,
+            two_nodes: self.two_nodes.unwrap_or_default(),
             key_file: self.key_file.clone(),
             state_dir: self.state_dir.clone(),
         })
@@ -125,6 +130,8 @@ impl AddressArgs {
         flags.extend(self.interface.iter().map(|name| format!("--interface={name}")));
         flags.push(format!("--port={}", self.port));
         flags.push(format!("--raft-port={}", self.raft_port));
+        let rule = self.two_nodes.and_then(|rule| rule.to_possible_value());
+        flags.extend(rule.map(|rule| format!("--two-nodes={}", rule.get_name())));
         flags.push(format!("--key-file={}", self.key_file.display()));
         flags.push(format!("--state-dir={}", self.state_dir.display()));
         flags

@@ -9,13 +9,13 @@ use anyhow::Context;
 use clap::Args;
 
 use crate::cli::Output;
-use crate::history::file::history;
-use crate::status::history_table;
+use crate::history::file::{history, timings};
+use crate::status::{history_table, timing_table};
 
 /// Show which node held a VIP when, and why it moved.
 ///
 /// Each speaker keeps what it saw for a week. REASON is explained below the table; GAP is how long no
-/// node held the VIP, as this node saw it.
+/// node held the VIP, as this node saw it. The last changes of the timing follow.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -49,7 +49,11 @@ pub fn run(args: &HistoryArgs, out: &mut impl Write) -> anyhow::Result<ExitCode>
                 writeln!(out, "{}", serde_json::to_string(record)?)?;
             }
         }
-        Output::Table => write!(out, "{}", history_table(&records))?,
+        Output::Table => {
+            let timings =
+                timings(&args.state_dir).context("cannot read the changes of the timing")?;
+            write!(out, "{}{}", history_table(&records), timing_table(&timings))?;
+        }
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -208,8 +208,14 @@ impl Context<'_> {
             return Err(Ineligible::InterfaceExcluded);
         }
         let unusable = facts.map(|facts| &facts.unusable[..]).unwrap_or_default();
-        if unusable.iter().any(|it| selected.iter().any(|ad| would_match(vip, ad, it))) {
-            return Err(Ineligible::NoUsableInterface);
+        if let Some(it) =
+            unusable.iter().find(|it| selected.iter().any(|ad| would_match(vip, ad, it)))
+        {
+            return Err(if it.is_unreached {
+                Ineligible::NotReached
+            } else {
+                Ineligible::NoUsableInterface
+            });
         }
         match selected.iter().any(|ad| !ad.names_interfaces()) {
             true => Err(Ineligible::NotInSubnet),

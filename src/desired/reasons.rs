@@ -58,6 +58,9 @@ reasons! {
         /// interface (a bond or a bridge).
         NoUsableInterface = "no_usable_interface"
             => "Check the cable and `ip link` on that node.",
+        /// The node has a link in the VIP's network, but other nodes get no answer from it there.
+        NotReached = "not_reached"
+            => "Check the port of the switch, its VLAN, and the cable of that node.",
         /// No interface of the node is in a network that contains the VIP.
         NotInSubnet = "not_in_subnet"
             => "Use a pool in the node's network, or name interfaces in an L2Advertisement.",

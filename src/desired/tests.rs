@@ -97,7 +97,7 @@ fn every_reason_against_a_node_has_its_name() {
 fn an_interface_that_would_do_and_cannot_be_used_is_the_reason() {
     let with = |addresses: &[&str]| {
         let addresses = addresses.iter().map(|it| it.parse().unwrap()).collect();
-        let unusable = vec![Unusable { name: "eth0".into(), addresses }];
+        let unusable = vec![Unusable { name: "eth0".into(), is_unreached: false, addresses }];
         let facts = Facts { unusable, ..Facts::default() };
         let mut state = view(1);
         state.sessions.get_mut(&node(2)).unwrap().facts = facts.encode().into();
@@ -150,7 +150,7 @@ fn any_node_may_hold_a_vip_that_is_in_no_nodes_network() {
 
     // One node has an address there, so the network is a local one; now the node has no link.
     let addresses = vec!["10.99.0.12/24".parse().unwrap()];
-    let unusable = vec![Unusable { name: "eth0".into(), addresses }];
+    let unusable = vec![Unusable { name: "eth0".into(), is_unreached: false, addresses }];
     let facts = Facts { unusable, ..Facts::default() };
     let mut state = view(1);
     state.sessions.get_mut(&node(2)).unwrap().facts = facts.encode().into();

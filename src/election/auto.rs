@@ -35,8 +35,6 @@ use crate::status::wait_reason::{Wait, WaitReason};
 
 /// Where raft begins here. Its usual port is taken on nodes where MetalLB runs.
 const PORT: u16 = 7950;
-/// Of so many nodes one alone votes, and raft does not survive its loss; the API server may.
-const TWO_NODES: usize = 2;
 /// The speakers have so long to start and to reach each other.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// The time between two attempts.
@@ -201,9 +199,6 @@ impl Trial {
         if let Some(refused) = &self.refused {
             return lease(refused.clone());
         }
-        if nodes == TWO_NODES {
-            return lease("with two nodes, raft does not survive the loss of either".to_owned());
-        }
         let reached =
             format!("{} of {nodes} nodes reach each other at TCP port {port}", reached.len());
         if self.reached.len() * 2 > nodes {
@@ -275,13 +270,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn raft_is_chosen_where_one_node_is_alone_or_most_of_three_or_more_reach_each_other() {
+    fn raft_is_chosen_where_most_nodes_reach_each_other() {
         const LONG: Duration = Duration::from_secs(31);
         let raft = Some(InForce::Raft { port: PORT });
         let lease = Some(InForce::Lease);
         for (nodes, reached, waited, wanted, why) in [
             (1, 1, Duration::ZERO, raft, "1 of 1 nodes"),
-            (2, 2, LONG, lease, "with two nodes"),
+            (2, 2, Duration::ZERO, raft, "2 of 2 nodes"),
+            (2, 1, LONG, lease, "only 1 of 2 nodes"),
             (3, 1, Duration::ZERO, None, ""),
             (3, 1, LONG, lease, "only 1 of 3 nodes reach each other at TCP port 7950 after 30s"),
             (3, 2, Duration::ZERO, raft, "2 of 3 nodes reach each other"),

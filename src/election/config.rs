@@ -19,6 +19,7 @@ pub struct Config {
     /// With raft: the names of the nodes that vote, or their number; the same on every node. If empty,
     /// the voters are chosen automatically.
     pub voters: Vec<String>,
+    pub two_nodes: TwoNodes,
     /// Where raft keeps its log.
     pub state_dir: PathBuf,
     /// Heartbeat and ttl, if somebody has chosen them.
@@ -51,9 +52,23 @@ pub enum Election {
     Raft,
     /// Leases in the API server; needs nothing else.
     Lease,
-    /// As the cluster elects already. The first speakers choose raft if there is one node, or if there are at
-    /// least three and more than half of them reach each other at TCP port 7950; else Leases.
+    /// As the cluster elects already. The first speakers choose raft if more than half of the nodes
+    /// reach each other at TCP port 7950; else Leases.
     Auto,
+}
+
+/// When one of two nodes goes on without the other.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum TwoNodes {
+    /// If it reaches its gateway, or has none, and nobody answers for the VIPs. After a cut between the nodes only the
+    /// side of the gateway is served.
+    #[default]
+    Gateway,
+    /// If nobody answers for the VIPs. After a cut each node serves its own side; when the cut ends, both answer until
+    /// they meet.
+    BothSides,
+    /// Never. One node alone votes, and without it no VIP is answered until somebody runs `herald recover`.
+    Strict,
 }
 
 impl Config {

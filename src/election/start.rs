@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::config::{Config, Election, KeySource};
+use super::watchdog;
 use crate::election::auto::LastPort;
 use crate::election::earlier_permission::{self, Note};
 use crate::election::fence::Fences;
@@ -111,7 +112,7 @@ fn start_raft(
     fences: Fences,
 ) -> anyhow::Result<Started> {
     let me = NodeName::from(config.node.clone());
-    let voters = voters::voters(&config.voters);
+    let voters = voters::voters(&config.voters, config.two_nodes);
     let raft = RaftConfig {
         cluster: voters::cluster(&voters),
         node: me.clone(),
@@ -129,6 +130,7 @@ fn start_raft(
         herald_leader_election::start_with_key(raft, key, Box::new(fences))
             .context("cannot start the election")?
     };
+    thread.spawn(watchdog::watch_this_thread(handle.clone()));
     let (permission, leases_task) = match client {
         Some(client) => {
             LastPort::beside_log(&config.state_dir).write(Some(config.raft_port()));

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 
 use herald_leader_election::{NodeName, Voters};
 
+use super::TwoNodes;
 use crate::observed::Observed;
 
 /// The cluster's name where the voters are not named.
@@ -24,9 +25,10 @@ pub(crate) fn reachable(observed: &Observed, port: u16) -> BTreeMap<NodeName, So
 }
 
 /// The value of `--voters`: nothing, a number, or names.
-pub(crate) fn voters(asked: &[String]) -> Voters {
+pub(crate) fn voters(asked: &[String], two_nodes: TwoNodes) -> Voters {
     match asked {
-        [] => Voters::Automatic,
+        [] if two_nodes == TwoNodes::Strict => Voters::Automatic,
+        [] => Voters::Witnessed,
         [one] if one.parse::<usize>().is_ok() => Voters::AtMost(one.parse().unwrap_or_default()),
         names => Voters::Exactly(names.iter().cloned().map(NodeName::from).collect()),
     }
@@ -37,7 +39,7 @@ pub(crate) fn voters(asked: &[String]) -> Voters {
 pub(crate) fn cluster(voters: &Voters) -> String {
     match voters {
         Voters::Exactly(names) => names.iter().map(NodeName::as_str).collect::<Vec<_>>().join(","),
-        Voters::Automatic | Voters::AtMost(_) => CLUSTER.to_owned(),
+        Voters::Automatic | Voters::Witnessed | Voters::AtMost(_) => CLUSTER.to_owned(),
     }
 }
 
@@ -46,12 +48,13 @@ mod tests {
     use super::*;
 
     fn asked(words: &[&str]) -> Voters {
-        voters(&words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>())
+        voters(&words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>(), TwoNodes::Gateway)
     }
 
     #[test]
     fn voters_are_automatic_a_number_or_named() {
-        assert_eq!(asked(&[]), Voters::Automatic);
+        assert_eq!(asked(&[]), Voters::Witnessed);
+        assert_eq!(voters(&[], TwoNodes::Strict), Voters::Automatic);
         assert_eq!(asked(&["5"]), Voters::AtMost(5));
         let named = Voters::Exactly([NodeName::from("n1"), NodeName::from("n2")].into());
         assert_eq!(asked(&["n2", "n1"]), named);

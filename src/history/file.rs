@@ -5,12 +5,17 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use crate::status::HolderRecord;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::status::{HolderRecord, TimingRecord};
 
 /// Older records are left out when the speaker starts.
 const KEPT: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The most records in the file: some megabytes. Beyond that the older half goes.
 const MOST: usize = 20_000;
+/// The file with the changes of the timing, and how many it keeps.
+const TIMINGS: (&str, usize) = ("timings.jsonl", 20);
 
 /// The file, open for further records.
 #[derive(Debug)]
@@ -33,7 +38,7 @@ impl HistoryFile {
         let since = now.checked_sub(KEPT).unwrap_or(SystemTime::UNIX_EPOCH);
         let since = since.max(SystemTime::UNIX_EPOCH);
         let since = humantime::format_rfc3339_millis(since).to_string();
-        let all = read(&path)?;
+        let all: Vec<HolderRecord> = read(&path)?;
         // Times in this form sort as text.
         let kept: Vec<_> = all.into_iter().filter(|record| record.time >= since).collect();
         // Also where power loss has cut the last line, to which the next one would be added.
@@ -53,7 +58,7 @@ impl HistoryFile {
         self.file.write_all(lines(records)?.as_bytes())?;
         self.records += records.len();
         if self.records > MOST {
-            let mut kept = read(&self.path)?;
+            let mut kept: Vec<HolderRecord> = read(&self.path)?;
             kept.drain(..kept.len().saturating_sub(MOST / 2));
             write_anew(&self.path, &kept)?;
             self.file = OpenOptions::new().append(true).open(&self.path)?;
@@ -77,8 +82,23 @@ pub fn history(state_dir: &Path) -> io::Result<Vec<HolderRecord>> {
     read(&path(state_dir))
 }
 
+/// The changes of the timing, the newest last.
+///
+/// # Errors
+///
+/// If there is a file that cannot be read.
+pub fn timings(state_dir: &Path) -> io::Result<Vec<TimingRecord>> {
+    read(&state_dir.join(TIMINGS.0))
+}
+
+pub(super) fn add_timing(state_dir: &Path, record: TimingRecord) -> io::Result<()> {
+    let mut all = timings(state_dir)?;
+    all.push(record);
+    write_anew(&state_dir.join(TIMINGS.0), &all[all.len().saturating_sub(TIMINGS.1)..])
+}
+
 /// A line that power loss has cut, or that a later version wrote, is left out.
-fn read(path: &Path) -> io::Result<Vec<HolderRecord>> {
+fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Vec<T>> {
     let file = match File::open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -91,13 +111,13 @@ fn read(path: &Path) -> io::Result<Vec<HolderRecord>> {
     Ok(records)
 }
 
-fn write_anew(path: &Path, records: &[HolderRecord]) -> io::Result<()> {
+fn write_anew(path: &Path, records: &[impl Serialize]) -> io::Result<()> {
     let new = path.with_extension("new");
     fs::write(&new, lines(records)?)?;
     fs::rename(new, path)
 }
 
-fn lines(records: &[HolderRecord]) -> io::Result<String> {
+fn lines(records: &[impl Serialize]) -> io::Result<String> {
     let mut text = String::new();
     for record in records {
         text += &serde_json::to_string(record)?;

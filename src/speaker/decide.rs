@@ -8,6 +8,7 @@ mod askers;
 mod decision;
 mod knowledge;
 mod last;
+mod link_checks;
 mod node_liveness;
 mod paths;
 mod picture;
@@ -98,7 +99,9 @@ fn anew(known: &Knowledge<'_>, basis: Basis, memory: &mut Memory) -> Last {
         facts: &facts,
         config: known.tenancy,
     });
-    let silent = node_liveness::silent(known, &facts, &assigned(known, &current));
+    let assigned = assigned(known, &current);
+    let of_nodes = link_checks::apply(known, &mut facts, |ip| assigned.contains(ip));
+    let silent = node_liveness::silent(known, &facts, &assigned);
     let gone = node_liveness::gone(known, &silent);
     let announced_before = records::announced(&known.view.records);
     let input = Input {
@@ -137,7 +140,8 @@ fn anew(known: &Knowledge<'_>, basis: Basis, memory: &mut Memory) -> Last {
     let (announced, probed) = split_by_first_use(known, held);
     let reachability =
         Reachability { known, facts: &facts, askers: Askers::new(known.view, &facts) };
-    let of_others = reachability.asked(&vips, &announced_before);
+    let mut of_others = reachability.asked(&vips, &announced_before);
+    of_others.extend(of_nodes);
     let unanswered = reachability.unanswered_here(&announced);
     let is_vip = |ip: IpAddr| vips.get(&ip).is_some_and(|vip| !vip.is_address_of_a_node());
     let paths = Paths { known, facts: &facts, is_vip: &is_vip };

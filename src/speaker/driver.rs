@@ -11,6 +11,7 @@ mod round;
 mod schedule;
 mod state;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -25,6 +26,7 @@ use crate::election::fence::Fences;
 use crate::election::spread_addresses::Separation;
 use crate::election::start::Leases;
 use crate::election::urgent_claims::UrgentChanges;
+use crate::election::watchdog;
 use crate::interfaces::mode_retry::Recovery;
 use crate::interfaces::mode_rollout::Turns;
 use crate::interfaces::served::ServedInterfaces;
@@ -43,6 +45,9 @@ pub(crate) struct Parts {
     pub allocator: Config,
     pub tenancy: tenancy::Config,
     pub raft_port: u16,
+    pub state_dir: PathBuf,
+    /// One of two nodes goes on without the other.
+    pub is_witnessed: bool,
     /// How long connections go on after a change.
     pub drain: Duration,
     pub interfaces: ServedInterfaces,
@@ -101,6 +106,7 @@ impl Driver {
                 self.timed_round();
             }
             let now = clock::boot_now();
+            self.follow_session();
             if self.may_leave(now) {
                 self.parts.election.close().await;
                 return Ok(());
@@ -166,6 +172,7 @@ impl Driver {
                     self.schedule.memory_returned();
                     must_decide = false;
                 }
+                () = tokio::time::sleep(watchdog::INTERVAL) => must_decide = false,
                 error = tasks.ended() => return Err(error),
             }
         }

@@ -110,8 +110,11 @@ async fn speak(
     tasks.add("election", task);
     tasks.add_plain("task for Leases", leases_task);
     fences.follow(election.view());
+    let witness =
+        election::witness::run(election.clone(), links.clone(), config.election.two_nodes);
+    tasks.add("witness", tokio::spawn(witness));
     // It ends only with the election, which has the reason.
-    let history = history::keep(election.view(), state_dir.clone());
+    let history = history::keep(election.clone(), state_dir.clone());
     tasks.add_plain("history", tokio::spawn(history.then(|()| std::future::pending())));
     let served: Vec<_> = interfaces.forwarding().into_keys().collect();
     tracing::info!(%node, interfaces = served.join(","), "the speaker has started");
@@ -129,6 +132,9 @@ async fn speak(
         allocator: config.allocator,
         tenancy: config.tenancy,
         raft_port: config.election.raft_port(),
+        state_dir: state_dir.clone(),
+        is_witnessed: election::voters::voters(&config.election.voters, config.election.two_nodes)
+            == herald_leader_election::Voters::Witnessed,
         drain: config.interfaces.drain,
         flows: Flows::open(interfaces.datapath(), config.flow_samples),
         interfaces,

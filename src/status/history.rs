@@ -44,3 +44,15 @@ pub struct HolderRecord {
     /// For how many milliseconds it had no holder, as this node saw it.
     pub gap_ms: Option<u64>,
 }
+
+/// The speakers went over to another timing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TimingRecord {
+    /// When, as RFC 3339 in UTC.
+    pub time: String,
+    /// How long a session lasted without renewal until then.
+    pub ttl_before_ms: u128,
+    pub ttl_ms: u128,
+    /// Nobody has chosen it: the speakers fitted it to how late nodes were.
+    pub is_fitted: bool,
+}

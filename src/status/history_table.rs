@@ -2,9 +2,28 @@
 
 use std::collections::BTreeSet;
 
-use super::HolderRecord;
 use super::grid::{grid, or_dash};
 use super::reasons::{Explained, explain};
+use super::{HolderRecord, TimingRecord};
+
+/// Changes of the timing for a terminal; nothing if there were none.
+pub fn timing_table(records: &[TimingRecord]) -> String {
+    let row = |record: &TimingRecord| {
+        let why = match (record.is_fitted, record.ttl_ms > record.ttl_before_ms) {
+            (true, true) => "widened: nodes that lived were late, by stalls or lost frames",
+            (true, false) => "narrowed: no node was late for a week",
+            (false, _) => "chosen by --profile, --heartbeat or --ttl, or the usual one again",
+        };
+        let ttl = format!("{} ms -> {} ms", record.ttl_before_ms, record.ttl_ms);
+        [record.time.clone(), ttl, why.to_owned()]
+    };
+    let mut out = String::new();
+    if !records.is_empty() {
+        out.push('\n');
+        grid(&mut out, ["TIME", "TTL", "REASON"], &records.iter().map(row).collect::<Vec<_>>());
+    }
+    out
+}
 
 /// Records for a terminal, with what their reasons mean.
 pub fn history_table(records: &[HolderRecord]) -> String {

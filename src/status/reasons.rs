@@ -75,6 +75,18 @@ reasons! {
         OtherTiming = "other_timing"
             => "Give all speakers the same --profile, --heartbeat and --ttl. The cluster takes them over \
                 once all nodes run and one that has them leads.",
+        /// The speaker cannot write to its state directory. Nothing is written while all is well, but it ends at the next
+        /// election or move, and its vote is missing then.
+        StateNotWritable = "state_not_writable"
+            => "Make room on that disk, or mount it for writing again; `dmesg` tells why it turned read-only.",
+        /// The other speakers cannot go on without this voter: if it dies, no VIP is answered until it is back or somebody
+        /// runs `herald recover`.
+        VoterNeeded = "voter_needed"
+            => "Start the speakers that are missing, or add a node. Two nodes need no third one without --voters and \
+                --two-nodes strict.",
+        /// There are two nodes. If one dies, all VIPs are silent for about a second; then the other one goes on, by the
+        /// rule of --two-nodes.
+        TwoNodes = "two_nodes",
         /// Somebody drained the node. It holds no VIPs until that is taken back.
         Drained = "drained"
             => "Run `herald undrain NODE` when the work on the node is done.",

@@ -185,6 +185,23 @@ pub struct Election {
     pub timing: Option<Timing>,
     /// Why this speaker holds and announces nothing because of other speakers, if so.
     pub waits: Option<Waits>,
+    /// Whether one of two nodes goes on without the other.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub takes_over: bool,
+    /// Why nothing could be written to the state directory, if so.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_fault: Option<String>,
+    /// Since when this node has no session, and so does not know who holds and answers; RFC 3339 in UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unknown_since: Option<String>,
+}
+
+impl Election {
+    /// As people read it: "unknown since 14:03 UTC".
+    pub fn unknown(&self) -> Option<String> {
+        let since = self.unknown_since.as_ref()?;
+        Some(format!("unknown since {} UTC", since.get(11..16).unwrap_or(since)))
+    }
 }
 
 /// Why a speaker holds and announces nothing.
@@ -275,7 +292,7 @@ pub struct Vip {
     pub service: String,
     /// The pool it came from.
     pub pool: String,
-    /// The node that may answer for it.
+    /// The node that may answer for it; none as well while that is unknown ([`Election::unknown_since`]).
     pub holder: Option<String>,
     /// The claim's term.
     pub term: u64,

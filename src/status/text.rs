@@ -25,13 +25,19 @@ pub fn text(report: &Report) -> String {
         let _ = writeln!(out, "{line}");
     }
     out.push('\n');
-    let vips: Vec<_> = report.vips.iter().map(row).collect();
+    let vips: Vec<_> = report.vips.iter().map(|vip| row(vip, report)).collect();
     grid(&mut out, ["VIP", "SERVICE", "HOLDER", "TERM", "EXPIRES", "BACKENDS", "POOL"], &vips);
     for (head, is_expected) in [("ISSUE", false), ("EXPECTED", true)] {
         let of_kind = issues.iter().filter(|issue| issue.is_expected == is_expected);
-        let cells =
-            |issue: &Issue| [issue.what.clone(), issue.reason.label.clone(), issue.detail.clone()];
-        let rows: Vec<_> = of_kind.map(cells).collect();
+        let cells = |issue: &Issue| {
+            let mut rows =
+                vec![[issue.what.clone(), issue.reason.label.clone(), issue.detail.clone()]];
+            rows.extend(
+                issue.follows.iter().map(|it| [format!("  so {it}"), String::new(), String::new()]),
+            );
+            rows
+        };
+        let rows: Vec<_> = of_kind.flat_map(cells).collect();
         if !rows.is_empty() {
             out.push('\n');
             grid(&mut out, [head, "REASON", "DETAIL"], &rows);
@@ -51,11 +57,11 @@ pub fn text(report: &Report) -> String {
     out
 }
 
-fn row(vip: &Vip) -> [String; 7] {
+fn row(vip: &Vip, report: &Report) -> [String; 7] {
     [
         vip.address.to_string(),
         vip.service.clone(),
-        or_dash(vip.holder.as_ref()),
+        or_dash(vip.holder.clone().or_else(|| report.election.unknown())),
         vip.term.to_string(),
         or_dash(vip.expires_ms.map(|ms| format!("{ms} ms"))),
         used(&vip.backends),

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 
 use super::core::{Action, Core, Input};
+use super::frame::Frame;
 use super::log_writer::{LogWrite, LogWriter};
 use super::peers::Peers;
 use crate::clock::boot_now;
@@ -19,6 +20,10 @@ use crate::group::Group;
 use crate::model::{BootTime, Fence, NodeName, View};
 use crate::refusals::Refusals;
 use crate::request::Request;
+use crate::witness::Missing;
+
+/// What one decision sends to each node: it leaves together.
+type Frames = BTreeMap<NodeName, Vec<Frame>>;
 
 /// The core and all edges it acts on.
 pub(super) struct Driver {
@@ -46,10 +51,12 @@ impl Driver {
                     self.reach(nodes.clone());
                 }
             }
+            let mut frames = Frames::new();
             for action in self.core.handle_all(inputs, boot_now()) {
-                self.perform(action)?;
+                self.perform(action, &mut frames)?;
             }
-            self.tell_founding();
+            frames.iter().for_each(|(to, frames)| self.peers.send(to, frames));
+            self.tell_waiting();
             let Some(deadline) = self.core.next_deadline() else { break };
             let wait = deadline.since(boot_now());
             inputs = tokio::select! {
@@ -81,17 +88,22 @@ impl Driver {
         self.peers.set(&self.nodes);
     }
 
-    /// Publishes what this node waits for before it can take part.
-    fn tell_founding(&self) {
+    /// Publishes what this node waits for before it can take part, and whom it misses.
+    fn tell_waiting(&self) {
         let founding = self.core.founding();
+        let missing = self.core.missing().and_then(|node| {
+            let address = self.nodes.get(node)?.ip();
+            let own_address = self.nodes.get(&self.publish.borrow().me)?.ip();
+            Some(Missing { node: node.clone(), address, own_address })
+        });
         self.group.send_if_modified(|known| {
-            let changed = known.founding != founding;
-            known.founding = founding;
+            let changed = known.founding != founding || known.missing != missing;
+            (known.founding, known.missing) = (founding, missing);
             changed
         });
     }
 
-    fn perform(&mut self, action: Action) -> Result<(), Error> {
+    fn perform(&mut self, action: Action, frames: &mut Frames) -> Result<(), Error> {
         match action {
             Action::SetDeadline(deadline) => {
                 self.fence.set_deadline(deadline.unwrap_or(BootTime::SILENT));
@@ -99,7 +111,7 @@ impl Driver {
             }
             Action::Persist(batch) => self.log.write(LogWrite::Append(batch)),
             Action::Rewrite(image) => self.log.write(LogWrite::Replace(image)),
-            Action::Send(to, frame) => self.peers.send(&to, &frame),
+            Action::Send(to, frame) => frames.entry(to).or_default().push(frame),
             Action::Publish(view) => {
                 let (members, timing) = (self.core.members(), Some(self.core.timing()));
                 self.group.send_if_modified(|known| {

@@ -17,6 +17,9 @@ pub enum Voters {
     Exactly(BTreeSet<NodeName>),
     /// Three nodes, or five from five nodes on; fewer than three nodes have one voter.
     Automatic,
+    /// The same, but of two nodes both vote, and one goes on alone if the network shows that the other one is gone.
+    /// The caller must answer [`crate::Handle::missing`].
+    Witnessed,
     /// As many as this and as there are nodes, but an odd number.
     AtMost(usize),
 }
@@ -26,8 +29,8 @@ impl Voters {
     fn count(&self, nodes: usize) -> usize {
         let most = match self {
             Self::Exactly(names) => return names.len(),
-            Self::Automatic if nodes >= 5 => 5,
-            Self::Automatic => 3,
+            Self::Automatic | Self::Witnessed if nodes >= 5 => 5,
+            Self::Automatic | Self::Witnessed => 3,
             Self::AtMost(most) => *most,
         };
         let count = nodes.min(most);
@@ -43,7 +46,7 @@ impl Voters {
     pub(crate) fn founders(&self, nodes: &BTreeSet<NodeName>) -> BTreeSet<NodeName> {
         match self {
             Self::Exactly(names) => names.clone(),
-            Self::Automatic | Self::AtMost(_) => nodes.clone(),
+            Self::Automatic | Self::Witnessed | Self::AtMost(_) => nodes.clone(),
         }
     }
 }
@@ -57,6 +60,8 @@ pub(crate) struct Picture<'a> {
     pub voters: &'a Voters,
     /// Nodes of the source.
     pub listed: &'a BTreeSet<NodeName>,
+    /// There are two nodes, and both should vote.
+    pub is_pair: bool,
     /// Members that renewed within a ttl, the leader included.
     pub living: &'a BTreeSet<u64>,
     /// Members whose log is all but complete.
@@ -117,7 +122,9 @@ impl Picture<'_> {
         let voters = self.voter_ids();
         let unwanted = |id: &&u64| match self.voters {
             Voters::Exactly(names) => !names.contains(&self.members[id].node),
-            Voters::Automatic | Voters::AtMost(_) => voters.len() > self.target(),
+            Voters::Automatic | Voters::Witnessed | Voters::AtMost(_) => {
+                voters.len() > self.target()
+            }
         };
         // Those that do not live first.
         let mut candidates: Vec<&u64> = voters.iter().filter(|id| **id != self.me).collect();
@@ -150,7 +157,8 @@ impl Picture<'_> {
     fn target(&self) -> usize {
         match self.voters {
             Voters::Exactly(names) => names.len(),
-            Voters::Automatic | Voters::AtMost(_) => {
+            Voters::Witnessed if self.is_pair => 2,
+            Voters::Automatic | Voters::Witnessed | Voters::AtMost(_) => {
                 // A source that reads empty for a moment costs nobody its vote.
                 let stays = self
                     .members
@@ -169,7 +177,7 @@ impl Picture<'_> {
     fn best_learner(&self) -> Option<u64> {
         let may_vote = |node: &NodeName| match self.voters {
             Voters::Exactly(names) => names.contains(node),
-            Voters::Automatic | Voters::AtMost(_) => self.listed.contains(node),
+            Voters::Automatic | Voters::Witnessed | Voters::AtMost(_) => self.listed.contains(node),
         };
         // A node whose lost directory still votes has one vote already.
         let votes = |node: &NodeName| self.members.values().any(|m| m.voter && m.node == *node);
@@ -226,6 +234,7 @@ mod tests {
     impl Cluster {
         fn next(&self) -> Option<(u64, NodeName, Change)> {
             next_change(&Picture {
+                is_pair: false,
                 me: 1,
                 members: &self.members,
                 voters: &self.voters,

@@ -161,6 +161,15 @@
 //!     old cluster could come back only by a majority of its voters that does without this node: the lost
 //!     ones. Terms of claims and positions in the log begin further on than those can have come.
 //!
+//! 18. *Two nodes* ([`Voters::Witnessed`]) both vote, so without each other both are silent (1 to 3). One then goes
+//!     on alone as in 17, with the network in the place of the person (`core::pair`): its gateway answers, and
+//!     nobody answers for a VIP. It begins to ask a ttl after it last knew of a leader, so it need not wait as in
+//!     16. The other node still counts two voters and cannot lead alone; when the two meet, it learns that it was
+//!     removed. A node that starts as the only voter of two asks in the same way before it leads, unless the other
+//!     one shows that it leads no cluster. This point rests on more than the others: that a node which answers for
+//!     VIPs is heard on the network by a node which reaches the gateway. Where that fails there are two clusters,
+//!     and one of them ends when they meet.
+//!
 //! # Why every node may be started with a timing of its own
 //!
 //! 15. Points 1 to 4 compare durations of different nodes: the lease of a leader with the promises of
@@ -282,6 +291,7 @@ pub fn start_with_key(
     let first = Group {
         members: core.members(),
         founding: core.founding(),
+        missing: None,
         timing: Some(core.timing()),
         unreached: peers.unreached.clone(),
     };

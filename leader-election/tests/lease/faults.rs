@@ -1,6 +1,8 @@
 //! What one fault costs, and what its absence does.
 
+use super::random_faults::run_with_faults;
 use crate::sim::MS;
+use crate::sim::seeds::each_seed;
 use crate::world::{Event, World, settled, settled_with};
 
 #[test]
@@ -80,4 +82,20 @@ fn sessions_last_while_every_write_waits_for_up_to_half_a_ttl() {
         let took = world.run_while(60_000 * MS, World::all_announced);
         assert!(took.is_some(), "nobody answers when writes wait for {wait} ms");
     }
+}
+
+#[test]
+fn only_a_paused_machine_answers_beside_another_and_for_one_ttl() {
+    each_seed(0..100, |seed| {
+        run_with_faults(World::new(seed), 8, |world| {
+            let (node, time) = (world.rng.index(3), world.rng.range(100 * MS, 12_000 * MS));
+            let (now, node) = (world.now, &mut world.nodes[node]);
+            if node.busy_until <= now {
+                let ttl = u64::try_from(node.timing.ttl.as_nanos()).unwrap();
+                node.busy_until = now + time;
+                node.paused = (node.paused.0 + time, now + time + ttl);
+                world.run_for(time);
+            }
+        });
+    });
 }

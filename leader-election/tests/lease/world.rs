@@ -32,6 +32,8 @@ pub struct Node {
     pub view: Option<Arc<View>>,
     offset: u64,
     rate_ppm: i64,
+    /// For how long its clock stood still, and until when it may answer beside another holder because of that.
+    pub paused: (Wall, Wall),
     /// It reaches the API server.
     pub connected: bool,
     /// What its next process is started with.
@@ -74,12 +76,13 @@ pub struct World {
 
 impl Node {
     fn clock(&self, now: Wall) -> BootTime {
+        let now = now.saturating_sub(self.paused.0);
         let drift = i128::from(now) * i128::from(self.rate_ppm) / 1_000_000;
         BootTime::from_nanos(self.offset + u64::try_from(i128::from(now) + drift).unwrap())
     }
 
     fn announces(&self, key: &ClaimKey, now: Wall) -> bool {
-        self.keys.contains(key) && self.deadline > self.clock(now)
+        self.paused.1 <= now && self.keys.contains(key) && self.deadline > self.clock(now)
     }
 }
 
@@ -110,6 +113,7 @@ impl World {
             offset: rng.range(1000, 1_000_000) * MS,
             rate_ppm: i64::try_from(rng.range(0, 3001)).unwrap() - 1500,
             connected: true,
+            paused: (0, 0),
             timing: LeaseTiming::default(),
         });
         let nodes = nodes.collect();

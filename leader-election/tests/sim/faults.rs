@@ -74,6 +74,15 @@ impl World {
         self.nodes[node].busy_until = self.nodes[node].busy_until.max(until);
     }
 
+    /// Stops the machine with its clock, as a hypervisor does. It may answer for one more `ttl` after that.
+    pub fn pause(&mut self, node: usize, time: Wall, ttl: Wall) {
+        if self.can_act(node) {
+            self.freeze(node, time);
+            let paused = &mut self.nodes[node].paused;
+            *paused = (paused.0 + time, self.now + time + ttl);
+        }
+    }
+
     pub fn isolate(&mut self, node: usize) {
         for other in 0..self.nodes.len() {
             self.cut.extend([(node, other), (other, node)]);

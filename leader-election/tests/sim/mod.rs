@@ -129,6 +129,7 @@ impl World {
                 busy_until: 0,
                 pending: Vec::new(),
                 booted: 0,
+                paused: (0, 0),
                 boot_offset: rng.range(1, 1_000_000) * MS,
                 // Three times what NTP may slew a clock by, either way.
                 rate_ppm: i64::try_from(rng.range(0, 3001)).unwrap() - 1500,
@@ -232,7 +233,7 @@ impl World {
         }
     }
 
-    fn can_act(&self, node: usize) -> bool {
+    pub fn can_act(&self, node: usize) -> bool {
         let node = &self.nodes[node];
         node.core.is_some() && node.busy_until <= self.now && node.pending.is_empty()
     }
@@ -471,7 +472,8 @@ impl World {
         }
         self.checked = self.now;
         let mut announced: BTreeMap<ClaimKey, Vec<_>> = BTreeMap::new();
-        for node in self.nodes.iter().filter(|node| node.kernel.deadline > node.clock(self.now)) {
+        let judged = self.nodes.iter().filter(|node| node.paused.1 <= self.now);
+        for node in judged.filter(|node| node.kernel.deadline > node.clock(self.now)) {
             for key in &node.kernel.keys {
                 announced.entry(*key).or_default().push((&node.name, node.view.as_deref()));
             }

@@ -46,11 +46,13 @@ pub struct Node {
     pub(super) booted: Wall,
     pub(super) boot_offset: u64,
     pub(super) rate_ppm: i64,
+    /// For how long its clock stood still, and until when it may answer beside another holder because of that.
+    pub(super) paused: (Wall, Wall),
 }
 
 impl Node {
     pub fn clock(&self, now: Wall) -> BootTime {
-        let passed = i128::from(now - self.booted);
+        let passed = i128::from(now.saturating_sub(self.booted + self.paused.0));
         let drift = passed * i128::from(self.rate_ppm) / 1_000_000;
         BootTime::from_nanos(self.boot_offset + u64::try_from(passed + drift).unwrap())
     }
@@ -58,7 +60,7 @@ impl Node {
     pub(super) fn wall_of(&self, at: BootTime) -> Wall {
         let passed = i128::from(at.as_nanos().saturating_sub(self.boot_offset));
         let real = passed * 1_000_000 / (1_000_000 + i128::from(self.rate_ppm));
-        self.booted + u64::try_from(real).unwrap() + 1
+        self.booted + self.paused.0 + u64::try_from(real).unwrap() + 1
     }
 
     /// Whether the kernel announces the key now.

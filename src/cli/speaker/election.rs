@@ -8,7 +8,7 @@ use clap::{Args, ValueEnum};
 use herald_leader_election::lease::LeaseTiming;
 use herald_leader_election::{Patience, Timing};
 
-use crate::election::{Config, Election, KeySource};
+use crate::election::{Config, Election, KeySource, TwoNodes};
 
 /// How speakers elect who holds what.
 #[derive(Debug, Args)]
@@ -25,6 +25,9 @@ pub(super) struct ElectionArgs {
     /// and replaced automatically.
     #[arg(long, value_name = "NUMBER|NAME,..", value_delimiter = ',')]
     voters: Vec<String>,
+    /// With raft, two nodes and no --voters: when one goes on without the other. The same on both.
+    #[arg(long, value_enum, default_value_t, value_name = "RULE")]
+    two_nodes: TwoNodes,
     /// With raft: the values of --heartbeat and --ttl where they are not given. Default: those that the
     /// cluster has; a new one begins with `normal`, and widens them where nodes stall or frames get lost.
     /// They can be changed node by node. All speakers go by
@@ -54,7 +57,7 @@ pub(super) struct ElectionArgs {
     /// With raft: start without a key. Then whoever reaches the speakers' port can take every VIP.
     #[arg(long)]
     insecure_peers: bool,
-    /// With raft: TCP port on which speakers talk to each other, the same on every node. Default: the
+    /// With raft: TCP and UDP port on which speakers talk to each other, the same on every node. Default: the
     /// one that the cluster's speakers use already, else 7946, and 7950 where `auto` began with raft.
     #[arg(long, value_name = "PORT")]
     raft_port: Option<u16>,
@@ -128,6 +131,7 @@ impl ElectionArgs {
             election,
             lease_timing: self.lease_timing()?,
             voters: self.voters,
+            two_nodes: self.two_nodes,
             timing,
             patience,
             key: match (self.key_file, self.key_secret) {

@@ -3,12 +3,13 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use herald_leader_election::{ClaimKey, MoveRefusal, NodeName, Refusal, View, clock};
 
 use super::Driver;
 use crate::election::start::Leases;
+use crate::election::state_dir;
 use crate::reason::Clause;
 use crate::serve::socket::{Answer, Ask, Health, Reply};
 use crate::speaker::report::api_reports::ApiReports;
@@ -18,6 +19,9 @@ use crate::speaker::report::flows::NameSources;
 use crate::status::Report;
 use crate::status::wait_reason::{Wait, WaitReason};
 use crate::{desired, dhcp, node_addresses};
+
+/// For so long a node may be without a session while a leader is elected; what it knows still holds.
+const ELECTION: Duration = Duration::from_secs(1);
 
 impl Driver {
     pub(super) fn answer(&mut self, ask: Ask) -> Reply {
@@ -74,6 +78,20 @@ impl Driver {
         (left > Duration::ZERO).then_some(left)
     }
 
+    /// Notes since when this node has no session.
+    pub(super) fn follow_session(&mut self) {
+        let ended = self.inputs.deadline.borrow().unwrap_or_else(clock::boot_now);
+        let since = self.last.without_session.unwrap_or(ended);
+        self.last.without_session = self.session_left().is_none().then_some(since);
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "edge: people read this time")]
+    fn unknown_since(&self) -> Option<String> {
+        let age = clock::boot_now().since(self.last.without_session?);
+        let since = SystemTime::now().checked_sub(age)?.max(SystemTime::UNIX_EPOCH);
+        (age >= ELECTION).then(|| humantime::format_rfc3339_seconds(since).to_string())
+    }
+
     pub(super) fn read_flows(&mut self) {
         let (view, snapshot) = (self.inputs.view.borrow(), self.inputs.snapshots.borrow());
         let (me, decision, observed) =
@@ -82,6 +100,7 @@ impl Driver {
     }
 
     fn report(&mut self) -> Report {
+        self.follow_session();
         self.read_flows();
         let mut counters = build_status::announcer(&self.parts.link.announcer.counters());
         let refused = self.parts.election.refusals();
@@ -140,6 +159,12 @@ impl Driver {
             unreached: self.parts.election.unreached(),
             founding: self.parts.election.founding(),
             timing: self.parts.election.timing(),
+            takes_over: self.parts.is_witnessed
+                && self.parts.leases.is_none()
+                && observed.nodes.len() == 2,
+            disk_fault: state_dir::fault(&self.parts.state_dir)
+                .filter(|_| self.parts.leases.is_none()),
+            unknown_since: self.unknown_since(),
             now: clock::boot_now(),
             datapath: self.parts.interfaces.report(),
             uplinks: self.parts.interfaces.uplinks(),

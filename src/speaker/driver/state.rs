@@ -10,7 +10,7 @@ use herald_leader_election::{BootTime, Wanted};
 use crate::election::released_claims::Released;
 use crate::election::urgent_claims::UrgentChanges;
 use crate::facts::Facts;
-use crate::interfaces::gateways::Gateways;
+use crate::gateways::Gateways;
 use crate::interfaces::listening::Listening;
 use crate::node_addresses::Before;
 use crate::shared::Shared;
@@ -24,6 +24,8 @@ pub(super) struct LastRound {
     pub decision: Option<Decision>,
     /// Whether this node might announce.
     pub has_session: bool,
+    /// Since when it may not.
+    pub without_session: Option<BootTime>,
     /// What the election was told last.
     pub wanted: Option<Shared<Wanted>>,
     /// What the other nodes were told last.

@@ -43,6 +43,10 @@ pub struct Material<'a> {
     pub timing: Option<(AgreedTiming, Timing)>,
     /// Why this speaker is silent because of others that elect in another way.
     pub waits: Option<Wait>,
+    /// See [`status::Election`] for these three.
+    pub takes_over: bool,
+    pub disk_fault: Option<String>,
+    pub unknown_since: Option<String>,
     /// The present.
     pub now: BootTime,
     /// The interfaces and their modes.
@@ -172,6 +176,9 @@ impl Material<'_> {
             sessions: sessions.collect(),
             deadline_ms: self.left.map(milliseconds),
             lease: self.lease.clone(),
+            takes_over: self.takes_over,
+            disk_fault: self.disk_fault.clone(),
+            unknown_since: self.unknown_since.clone(),
             members: self.members.iter().map(member).collect(),
             unreached: self.unreached.iter().map(unreached).collect(),
             founding: self.founding.as_ref().map(|founding| status::Founding {
@@ -205,7 +212,7 @@ impl Material<'_> {
         let is_at_node = vip.pool == AT_NODES;
         let holder = match is_at_node {
             true => vip.eligible.keys().next(),
-            false => self.view.holder(&key),
+            false => self.view.holder(&key).filter(|_| self.unknown_since.is_none()),
         };
         let is_ours = holder == Some(self.me) && !is_at_node;
         let askers = holder.map(|holder| askers.of(address, holder));

@@ -62,8 +62,7 @@ fn timing(timing: &Timing) -> String {
     let is_widened = herald_leader_election::Timing::WIDENED
         .iter()
         .any(|it| (it.heartbeat, it.ttl) == (heartbeat, ttl));
-    let why =
-        if is_widened { "; widened, because a node that was only late lost its VIPs" } else { "" };
+    let why = if is_widened { "; widened, because nodes that lived were late" } else { "" };
     format!("timing: a heartbeat each {heartbeat_ms} ms, ttl {ttl_ms} ms{changes}{why}")
 }
 

@@ -5,7 +5,9 @@ use crate::allocator::AT_NODES;
 use crate::observed::Subject;
 use crate::problem::Level;
 use crate::status::Service;
-use crate::status::issues::{Issue, has_no_leader, is_without_backend, missing, some};
+use crate::status::issues::{
+    Issue, age_of_state, has_no_leader, is_without_backend, missing, some, unanswered,
+};
 use crate::status::report::{Election, Founding, Lease, Report, Vip};
 
 /// What is wrong; or that nothing is, if everything could be checked.
@@ -15,7 +17,14 @@ pub(super) fn lines(report: &Report, issues: &[Issue]) -> Vec<String> {
         let found = report.vips.iter().filter(|vip| is_meant(vip));
         counted(title, &found.map(|vip| vip.address).collect::<Vec<_>>(), report.vips.len())
     };
-    lines.extend(vips("VIPs that no node answers for", &|vip| vip.holder.is_none()));
+    if let Some(unknown) = report.election.unknown() {
+        lines.push(format!("Who holds the VIPs, and who answers, is {unknown}"));
+        return lines;
+    }
+    lines.extend(age_of_state(report).map(|age| format!("The API server does not answer: {age}")));
+    lines.extend(vips("VIPs that no node answers for", &|vip| {
+        vip.holder.is_none() && !is_without_backend(vip)
+    }));
     lines.extend(vips("VIPs whose holder does not answer", &|vip| !vip.unanswered_by.is_empty()));
     lines.extend(vips("VIPs that another machine uses too", &|vip| vip.conflict.is_some()));
     lines.extend(vips("VIPs without an endpoint that gets traffic", &is_without_backend));
@@ -64,8 +73,9 @@ fn this_node(report: &Report) -> Option<String> {
     if let Some(waits) = waits {
         return Some(format!("{node} announces no VIP: {}", waits.message));
     }
+    let tried = unanswered(election, |_| true).map(|it| format!(" ({it})")).unwrap_or_default();
     if let Some(founding) = founding {
-        return Some(format!("{node} announces no VIP: {}", self::founding(founding)));
+        return Some(format!("{node} announces no VIP: {}{tried}", self::founding(founding)));
     }
     let missing = has_no_leader(election).then(|| missing(election));
     match (deadline_ms, missing) {
@@ -73,7 +83,7 @@ fn this_node(report: &Report) -> Option<String> {
             "{node} announces no VIP, as the speakers have no leader: {missing}. If they never come \
              back, run `herald recover`"
         )),
-        (None, None) => Some(format!("{node} announces no VIP: it has no session")),
+        (None, None) => Some(format!("{node} announces no VIP: it has no session{tried}")),
         (Some(_), missing) => missing.map(|missing| {
             format!("The speakers have no leader, so no VIP can get another holder: {missing}")
         }),

@@ -4,6 +4,7 @@
 //! that. Those of `cluster*`, `kubelets*`, `cilium*` and `lease` need a control plane of Kubernetes, and `k3s` has its own.
 
 mod alerts;
+mod bad_days;
 mod bad_input;
 mod beside_cilium;
 mod beside_container;
@@ -75,4 +76,5 @@ mod service_kinds;
 mod several_addresses;
 mod steer;
 mod takeover;
+mod two_nodes;
 mod uplinks;

@@ -20,8 +20,7 @@ fn a_node_comes_one_loses_its_disk_and_one_goes() -> anyhow::Result<()> {
         put_nodes(scenario, 2)?;
         start(scenario, "n1")?;
         start(scenario, "n2")?;
-        // Two voters would survive less than one: both would be needed.
-        members(scenario, &["n1", "n2"], 1)?;
+        members(scenario, &["n1", "n2"], 2)?;
         MANIFESTS[1..].iter().try_for_each(|(name, text)| scenario.put_manifest(name, text))?;
         let vips: Vec<IpAddr> = scenario.served()?.into_iter().map(|(vip, _)| vip).collect();
         let mut trial = Trial::begin(scenario, &vips, PACE)?;
@@ -49,11 +48,11 @@ fn a_node_comes_one_loses_its_disk_and_one_goes() -> anyhow::Result<()> {
         start(scenario, "n1")?;
         rejoined(scenario, "n2", "n1")?;
 
-        // A node goes for good. One vote is left, which is a majority of what is left.
+        // A node goes for good. Either of the two that are left can go on alone.
         scenario.speaker("n3")?.terminate(std::time::Duration::from_secs(PATIENCE))?;
         scenario.forget("n3");
         put_nodes(scenario, 2)?;
-        let voter = members(scenario, &["n1", "n2"], 1)?.remove(0);
+        let voter = members(scenario, &["n1", "n2"], 2)?.remove(0);
         let other = if voter == "n1" { "n2" } else { "n1" };
         scenario.kill(other)?;
         trial.held(scenario, &voter, |holder| holder == voter)?;
@@ -139,21 +138,30 @@ fn the_timing_is_changed_node_by_node_and_back() -> anyhow::Result<()> {
 }
 
 /// Lists the first so many Nodes.
-fn put_nodes(scenario: &Scenario, count: usize) -> anyhow::Result<()> {
+pub fn put_nodes(scenario: &Scenario, count: usize) -> anyhow::Result<()> {
     let (name, text) = MANIFESTS[0];
     let listed: Vec<&str> = text.split("---\n").take(count + 1).collect();
     scenario.put_manifest(name, &listed.join("---\n"))
 }
 
-fn start(scenario: &mut Scenario, node: &str) -> anyhow::Result<()> {
+pub fn start(scenario: &mut Scenario, node: &str) -> anyhow::Result<()> {
+    start_with(scenario, node, &[])
+}
+
+/// With the timing and the voters that users get.
+pub fn start_with(scenario: &mut Scenario, node: &str, flags: &[&str]) -> anyhow::Result<()> {
     let mut command = scenario.speaker_command(node, node, &directory(node).join("state"));
-    command.args(FLAGS);
+    command.args(FLAGS).args(flags);
     scenario.start_command(node, command)
 }
 
 /// Waits until these nodes, and no others, take part by the word of each of them, and so many of
 /// them vote; returns those.
-fn members(scenario: &mut Scenario, wanted: &[&str], voters: usize) -> anyhow::Result<Vec<String>> {
+pub fn members(
+    scenario: &mut Scenario,
+    wanted: &[&str],
+    voters: usize,
+) -> anyhow::Result<Vec<String>> {
     let what = format!("{wanted:?} take part, {voters} with a vote");
     scenario.wait(&what, PATIENCE, |scenario| {
         let mut told = Vec::new();

@@ -198,7 +198,12 @@ impl LeaseCore {
             Request::Wanted(wanted) => self.wanted = Some(wanted),
             Request::Facts(facts) if facts.len() <= MAX_FACTS => self.facts = Arc::from(facts),
             // Objects of the API server have no members.
-            Request::Facts(_) | Request::Nodes(_) | Request::Recover => {}
+            Request::Facts(_)
+            | Request::Nodes(_)
+            | Request::Recover
+            | Request::Witness(_)
+            | Request::StandsStill
+            | Request::Works => {}
             Request::Move(key, to) => {
                 if let Some(known) = self.claims.get(&key) {
                     self.moving.insert(key, (to, known.object.term));

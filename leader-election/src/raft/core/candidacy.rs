@@ -41,6 +41,7 @@ impl Core {
         let may = self.raft.raft.state != StateRole::Leader
             && self.raft.raft.promotable()
             && self.session.closing.is_none()
+            && !self.pair.holds_back
             && self.is_log_durable()
             && self.disk.has_vote();
         may.then(|| self.candidacy.at.max(self.votes_from))
@@ -49,6 +50,9 @@ impl Core {
     pub(super) fn campaign_if_due(&mut self) {
         if self.campaigns_at().is_none_or(|at| self.now < at) {
             return;
+        }
+        if self.candidacy.attempts == 0 {
+            self.lapsed(self.now);
         }
         // Fails only where this node cannot be elected.
         let _ = self.raft.campaign();
@@ -129,7 +133,11 @@ impl Core {
     /// Campaigns at once if the process before this one led.
     pub(super) fn resume_leadership(&mut self) {
         let Some(term) = self.resumes.take() else { return };
-        if !self.is_member() || !self.is_latest() || self.raft.raft.term != term {
+        if self.pair.holds_back
+            || !self.is_member()
+            || !self.is_latest()
+            || self.raft.raft.term != term
+        {
             return;
         }
         self.resumed = Some(term + 1);

@@ -83,7 +83,7 @@ impl CoreConfig {
         }
         let named = match &self.voters {
             Voters::Exactly(names) => names.clone(),
-            Voters::Automatic | Voters::AtMost(_) => BTreeSet::new(),
+            Voters::Automatic | Voters::Witnessed | Voters::AtMost(_) => BTreeSet::new(),
         };
         let bad =
             |node: &&NodeName| node.as_str().is_empty() || node.as_str().len() > MAX_NODE_NAME;

@@ -12,12 +12,16 @@ use crate::timing::Timing;
 
 /// A node that stays away for longer after its session was revoked was really gone.
 const MOMENT: Duration = Duration::from_secs(1);
+/// So many lapses within this time, while no speaker connects anew, are no failovers.
+const LAPSES: (usize, Duration) = (3, Duration::from_secs(60));
 const QUIET: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// What this process has seen while it led.
+/// What this process has seen.
 #[derive(Default)]
 pub(super) struct Fitting {
     revoked: BTreeMap<NodeName, BootTime>,
+    /// When this node lately missed its leader or its own deadline.
+    lapses: Vec<BootTime>,
     /// The timing under which a living node lost its session.
     too_narrow: Option<Timing>,
     /// When a session was last revoked, or the timing changed.
@@ -34,6 +38,20 @@ impl Fitting {
     /// The node has made a new connection, as a new process does.
     pub(super) fn greeted(&mut self, node: &NodeName) {
         self.revoked.remove(node);
+        self.lapses.clear();
+    }
+
+    /// This node has missed its leader or its own deadline. That may move nothing, and still silences VIPs: with one
+    /// node or two, or where no leader lasts.
+    pub(super) fn lapsed(&mut self, in_force: Timing, now: BootTime) {
+        self.lapses.retain(|at| now.since(*at) < LAPSES.1);
+        if self.lapses.last().is_none_or(|at| now.since(*at) > in_force.ttl * 4) {
+            self.lapses.push(now);
+        }
+        if self.lapses.len() >= LAPSES.0 {
+            self.too_narrow = Some(in_force);
+        }
+        self.disturbed = Some(now);
     }
 
     pub(super) fn renewed(&mut self, node: &NodeName, in_force: Timing, now: BootTime) {

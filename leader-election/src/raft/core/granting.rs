@@ -121,6 +121,10 @@ impl Core {
             self.reconfigure(heartbeat, out);
         }
         if heartbeat {
+            // The log alone makes this safe. It must not wait for a lease that may be too short to be had.
+            if self.leadership.as_ref().is_some_and(|it| it.lead_applied && !it.forfeited) {
+                self.agree_on_timing();
+            }
             self.lead_where_vips_are(out);
         }
     }

@@ -7,7 +7,8 @@
 //! their time ([`Input::Written`]). Read the argument in [`super`] first, then `state`. `renewing`
 //! is about this node's session; `granting`, `placing`, `handover`, `leader_choice` and
 //! `reconfiguration` are what only a raft leader does; `joining` is how a node becomes a member,
-//! `recovering` how it goes on without lost ones, `candidacy` how it becomes leader; `ready` connects the raft library, `disk` the log.
+//! `recovering` and `pair` how it goes on without lost ones,
+//! `candidacy` how it becomes leader; `ready` connects the raft library, `disk` the log.
 
 mod action;
 mod candidacy;
@@ -27,6 +28,7 @@ mod leader_choice;
 mod leadership;
 mod library;
 mod own_session;
+mod pair;
 mod placing;
 #[cfg(test)]
 mod placing_tests;
@@ -124,6 +126,7 @@ impl Core {
             timing,
             timing_due: true,
             fitting: Fitting::default(),
+            pair: state::Pair::default(),
             patience,
             seed,
             joining: machine.members.is_empty().then(Joining::default),
@@ -224,6 +227,7 @@ impl Core {
         if self.raft.raft.term == 0 {
             self.campaign_alone();
         }
+        self.hold_back_if_alone();
         self.resume_leadership();
     }
 
@@ -232,6 +236,9 @@ impl Core {
         let now = now.max(self.now);
         let stall = now.since(self.now);
         let late = self.next_deadline().map_or(Duration::ZERO, |due| now.since(due));
+        if self.deadline.is_some_and(|end| self.now < end && end <= now) {
+            self.lapsed(now);
+        }
         self.now = now;
         if let Some(leadership) = &mut self.leadership
             && stall > self.timing.heartbeat * 2
@@ -304,6 +311,9 @@ impl Core {
             Request::Release(key) => self.release(key, out),
             Request::Drain => self.drain(out),
             Request::Recover => self.recover(out),
+            Request::Witness(witness) => self.take_witness(witness, out),
+            Request::StandsStill => self.session.stands_still = true,
+            Request::Works => self.session.stands_still = false,
             Request::Close => self.close(out),
         }
     }
@@ -316,6 +326,7 @@ impl Core {
         if self.disk.hangs(self.now) {
             return Ok(());
         }
+        self.hear_partner(from, &frame, out);
         match frame {
             Frame::Hello { .. } => return Err(Refusal::UnexpectedHello),
             Frame::Raft(message) => self.take_raft(from, &message, out)?,
@@ -447,7 +458,7 @@ impl Core {
     /// Until when this node may announce, by all that is known now.
     fn deadline_now(&self) -> Option<BootTime> {
         let open = self.machine.is_open(&self.me, self.session.epoch) && self.is_latest();
-        if self.session.closing.is_some() || !open {
+        if self.session.ends() || !open {
             return None;
         }
         match &self.leadership {

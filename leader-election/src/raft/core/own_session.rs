@@ -26,6 +26,10 @@ pub(super) struct OwnSession {
     pub(super) drain_requests: BTreeMap<NodeName, (bool, BootTime)>,
     /// When to stop at the latest, once asked to.
     pub(super) closing: Option<BootTime>,
+    /// The rest of this process stands still.
+    pub(super) stands_still: bool,
+    /// The session that is closed because of that. There is no way back: the request may be under way.
+    pub(super) given_up: Option<u64>,
     /// What was last asked of which leader in which term of raft.
     pub(super) asked: Option<(Vec<Command>, (u64, u64))>,
     /// When that was.
@@ -46,6 +50,8 @@ impl OwnSession {
             moving: BTreeMap::new(),
             drain_requests: BTreeMap::new(),
             closing: None,
+            stands_still: false,
+            given_up: None,
             asked: None,
             asked_at: now,
             // Never a number that an earlier process has used: answers to it may still arrive.
@@ -64,7 +70,12 @@ impl OwnSession {
 
     /// Whether this node drains or closes, so that it takes nothing more.
     pub(super) fn leaves(&self) -> bool {
-        self.draining || self.closing.is_some()
+        self.draining || self.ends()
+    }
+
+    /// Whether this session is being closed.
+    pub(super) fn ends(&self) -> bool {
+        self.closing.is_some() || self.given_up == Some(self.epoch)
     }
 
     /// Whether this node, if it holds the claim, is about to release it.

@@ -232,6 +232,7 @@ impl Core {
     /// What this node does without being asked, once per call and after each change.
     pub(super) fn act(&mut self, out: &mut Out) {
         let heartbeat = mem::take(&mut self.heartbeat);
+        self.follow_pair();
         self.join(heartbeat, out);
         self.keep_session(heartbeat, out);
         self.renew(heartbeat, out);

@@ -50,7 +50,6 @@ impl Core {
         if heartbeat {
             self.invite(out);
             self.make_room();
-            self.agree_on_timing();
         } else if !self.leadership.as_mut().is_some_and(admitted) {
             return;
         }
@@ -124,6 +123,7 @@ impl Core {
             members,
             voters: &self.voters,
             listed: &self.nodes,
+            is_pair: self.both_should_vote(),
             living: &ids(&|id| *id == me || seen_lately(id)),
             caught_up: &ids(&caught_up),
             dead: &ids(&dead),

@@ -6,7 +6,7 @@
 
 use super::library::fresh_id;
 use super::state::{Core, Out};
-use crate::model::SessionState;
+use crate::model::{NodeName, SessionState};
 use crate::raft::machine::Machine;
 
 /// The lost voters may have decided things that this node never learned. Terms of claims and positions in
@@ -19,6 +19,12 @@ impl Core {
         if !self.hears_no_leader() || self.session.closing.is_some() {
             return;
         }
+        self.pair.holds_back = false;
+        self.go_on_alone(None, out);
+    }
+
+    /// Without a `last_lead` the new cluster waits before it gives anything out.
+    pub(super) fn go_on_alone(&mut self, last_lead: Option<NodeName>, out: &mut Out) {
         let mut machine = self.machine.clone();
         for claim in machine.claims.values_mut() {
             (claim.holder, claim.term) = (None, claim.term + AHEAD);
@@ -30,7 +36,7 @@ impl Core {
                 session.state = SessionState::Revoked;
             }
         }
-        let machine = Machine { last_lead: None, moves: [].into(), ..machine };
+        let machine = Machine { last_lead, moves: [].into(), ..machine };
         let id = fresh_id(self.seed ^ self.raft.raft.id ^ self.now.as_nanos());
         self.silence(out);
         self.begin_cluster(id, machine, out);

@@ -51,7 +51,10 @@ impl Core {
 
     pub(super) fn close(&mut self, out: &mut Out) {
         if self.session.closing.is_none() {
-            self.session.closing = Some(self.now + self.timing.ttl * 2 + self.disk.allowance());
+            // One of two nodes has its vote to give up as well.
+            let steps = 1 + u32::from(self.is_needed_by_partner());
+            let time = (self.timing.ttl * 2 + self.disk.allowance()) * steps;
+            self.session.closing = Some(self.now + time);
             self.silence(out);
             out.view_changed = true;
         }
@@ -72,6 +75,7 @@ impl Core {
                 out.view_changed = true;
             }
         }
+        self.give_up_if_standing_still(out);
         self.session.forget_asked(&self.machine, self.now);
         let requests = self.requests();
         if requests.is_empty() {
@@ -91,6 +95,21 @@ impl Core {
         (self.session.asked, self.session.asked_at) = (Some(asked), self.now);
     }
 
+    /// A node whose work stands still would not announce what it is given. Alone, it is better than none: its kernel
+    /// goes on.
+    fn give_up_if_standing_still(&mut self, out: &mut Out) {
+        let takes = |node: &NodeName| *node != self.me && self.machine.takes(node);
+        if self.session.stands_still
+            && !self.session.ends()
+            && self.machine.is_open(&self.me, self.session.epoch)
+            && self.machine.sessions.keys().any(takes)
+        {
+            self.session.given_up = Some(self.session.epoch);
+            self.silence(out);
+            out.view_changed = true;
+        }
+    }
+
     fn requests(&self) -> Vec<Command> {
         let (node, epoch) = (self.me.clone(), self.session.epoch);
         let facts = Arc::clone(&self.session.facts);
@@ -100,12 +119,12 @@ impl Core {
         }
         let open = session.filter(|s| s.epoch == epoch && s.state == SessionState::Open);
         let Some(session) = open else {
-            return match self.session.closing {
-                Some(_) => Vec::new(),
-                None => vec![Command::OpenSession { node, epoch, facts }],
+            return match self.session.ends() || self.session.stands_still {
+                true => Vec::new(),
+                false => vec![Command::OpenSession { node, epoch, facts }],
             };
         };
-        if self.session.closing.is_some() {
+        if self.session.ends() {
             return vec![Command::CloseSession { node, epoch }];
         }
         let mut requests = Vec::new();
@@ -175,7 +194,7 @@ impl Core {
         let Some(latest) = self.session.closing else { return };
         let said_goodbye = !self.is_latest() || !self.machine.is_open(&self.me, self.session.epoch);
         let led_on = match &self.leadership {
-            None => true,
+            None => !self.is_needed_by_partner(),
             Some(_) if !said_goodbye => false,
             Some(_) => self.hand_leadership_on(heartbeat, out),
         };

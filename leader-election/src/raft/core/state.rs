@@ -42,6 +42,7 @@ pub struct Core {
     /// The log may have a change of the timing that is not decided.
     pub(super) timing_due: bool,
     pub(super) fitting: Fitting,
+    pub(super) pair: Pair,
     pub(super) patience: Patience,
     pub(super) seed: u64,
     /// Until this node is a member.
@@ -102,6 +103,19 @@ pub(super) struct Joining {
     pub(super) cluster_exists: Option<BootTime>,
     /// Since when the node that this one lets found is no node of the source.
     pub(super) unlisted: Option<BootTime>,
+}
+
+/// What one of two nodes knows about the other.
+#[derive(Default)]
+pub(super) struct Pair {
+    /// This node is the only voter, and does not lead before it knows that the other one does not.
+    pub(super) holds_back: bool,
+    /// The end of this node's last lease as a leader.
+    pub(super) led_until: BootTime,
+    /// When the other one's raft was last heard.
+    pub(super) heard: Option<BootTime>,
+    /// When the first and the last of the rounds in a row began in which nobody answered for a VIP.
+    pub(super) silent: Option<(BootTime, BootTime)>,
 }
 
 /// When to campaign next.

@@ -55,6 +55,14 @@ impl Core {
         (agreed, self.wanted_timing.unwrap_or(agreed.after))
     }
 
+    /// See [`super::fitting::Fitting::lapsed`].
+    pub(super) fn lapsed(&mut self, now: BootTime) {
+        let (agreed, _) = self.timing();
+        if agreed.is_settled() {
+            self.fitting.lapsed(agreed.after, now);
+        }
+    }
+
     /// Goes by what the log says now.
     pub(super) fn follow_timing(&mut self) {
         if !mem::take(&mut self.timing_due) {

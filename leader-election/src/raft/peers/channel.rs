@@ -15,8 +15,9 @@
 //! follow. Memory grows only with what has been authenticated. Plain frames have a 32-bit length.
 
 use std::io;
+use std::sync::Arc;
 
-use snow::{Builder, HandshakeState, TransportState};
+use snow::{Builder, HandshakeState, StatelessTransportState};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::model::{MAX_CLUSTER_NAME, MAX_NODE_NAME, NodeName};
@@ -30,7 +31,7 @@ const PROLOGUE: &[u8] = b"herald peers 1";
 /// Largest message of Noise, section 3.
 const MAX_SEALED: usize = 65_535;
 /// Authentication tag, section 4.2.
-const TAG: usize = 16;
+pub(super) const TAG: usize = 16;
 /// Data in one sealed message: without the tag and the byte that says whether more follow.
 const MAX_PART: usize = MAX_SEALED - TAG - 1;
 /// First message of the handshake: an ephemeral public key and the tag of an empty payload.
@@ -67,7 +68,29 @@ pub(super) enum Channel {
     /// As they are.
     Plain,
     /// Encrypted and authenticated.
-    Sealed(Box<TransportState>),
+    Sealed(TransportState),
+}
+
+/// The keys of a connection, which its datagrams use too.
+pub(super) type Keys = Arc<StatelessTransportState>;
+
+/// The keys, and the number of the next message. Each end of a connection either sends or receives.
+pub(super) struct TransportState {
+    keys: Keys,
+    nonce: u64,
+}
+
+impl TransportState {
+    fn write_message(&mut self, plain: &[u8], sealed: &mut [u8]) -> Result<usize, snow::Error> {
+        self.nonce += 1;
+        self.keys.write_message(self.nonce - 1, plain, sealed)
+    }
+
+    fn read_message(&mut self, sealed: &[u8], plain: &mut [u8]) -> Result<usize, snow::Error> {
+        let length = self.keys.read_message(self.nonce, sealed, plain)?;
+        self.nonce += 1;
+        Ok(length)
+    }
 }
 
 impl Channel {
@@ -120,6 +143,14 @@ impl Channel {
             .map_err(|_| refused(Refusal::Malformed))?;
         write_sealed(stream, &answer[..length]).await?;
         sealed(handshake)
+    }
+
+    /// `None` in plain text.
+    pub(super) fn keys(&self) -> Option<Keys> {
+        match self {
+            Self::Plain => None,
+            Self::Sealed(state) => Some(Arc::clone(&state.keys)),
+        }
     }
 
     /// Puts one frame on the connection.
@@ -179,8 +210,9 @@ fn begin<'a>(
 }
 
 fn sealed(handshake: HandshakeState) -> Result<Channel, Broken> {
-    let state = handshake.into_transport_mode().map_err(|_| refused(Refusal::Malformed))?;
-    Ok(Channel::Sealed(Box::new(state)))
+    let state =
+        handshake.into_stateless_transport_mode().map_err(|_| refused(Refusal::Malformed))?;
+    Ok(Channel::Sealed(TransportState { keys: Arc::new(state), nonce: 0 }))
 }
 
 fn seal(state: &mut TransportState, frame: &[u8], bytes: &mut Vec<u8>) -> Result<(), Broken> {

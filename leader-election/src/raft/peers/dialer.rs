@@ -14,6 +14,7 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use super::channel::{Broken, Channel};
+use super::datagram::Datagrams;
 use super::outbox::Outbox;
 use crate::model::NodeName;
 use crate::raft::key::Key;
@@ -37,6 +38,7 @@ pub(super) struct Dialer {
     pub(super) greeting: Arc<[Vec<u8>]>,
     pub(super) key: Option<Key>,
     pub(super) outbox: Arc<Outbox>,
+    pub(super) datagrams: Arc<Datagrams>,
     /// Between attempts: the shortest wait and the longest, which it grows to.
     pub(super) backoff: (Duration, Duration),
     /// The peer has connected to this node.
@@ -55,7 +57,9 @@ impl Dialer {
                 Ok((stream, channel)) => {
                     backoff = shortest;
                     self.unreached.remove(&self.node);
+                    self.datagrams.set_outgoing(channel.keys());
                     self.send_queued(stream, channel).await;
+                    self.datagrams.set_outgoing(None);
                 }
                 Err(Broken::Refused(reason)) => self.refusals.count(self.node.as_str(), reason),
                 Err(Broken::Ended) => {}
@@ -131,6 +135,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let connected = Arc::new(Notify::new());
         let dialer = Dialer {
+            datagrams: Arc::default(),
             node: NodeName::from("b"),
             address: listener.local_addr().unwrap(),
             greeting: [b"hello".to_vec()].into(),

@@ -20,6 +20,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::channel::{Broken, Channel, MAX_HELLO};
+use super::datagram::{self, Datagrams};
 use super::unidentified::Unidentified;
 use crate::clock::boot_now;
 use crate::model::{BootTime, NodeName};
@@ -42,11 +43,19 @@ pub(super) struct Listener {
     pub(super) cluster: String,
     pub(super) me: NodeName,
     pub(super) key: Option<Key>,
-    /// Who may connect, and whom to notify when it has.
-    pub(super) peers: Mutex<BTreeMap<NodeName, Arc<Notify>>>,
+    /// Who may connect.
+    pub(super) peers: Mutex<BTreeMap<NodeName, Allowed>>,
     pub(super) deliver: mpsc::Sender<(NodeName, Frame)>,
     pub(super) refusals: Refusals,
     pub(super) connections: Mutex<Connections>,
+}
+
+/// A node that may connect.
+#[derive(Clone, Default)]
+pub(super) struct Allowed {
+    /// It has connected to this node, so it can be reached.
+    pub(super) connected: Arc<Notify>,
+    pub(super) datagrams: Arc<Datagrams>,
 }
 
 /// The connections there are.
@@ -67,7 +76,7 @@ struct Connection {
 
 impl Listener {
     /// Allows these nodes from now on; connections of all others are closed.
-    pub(super) fn allow(&self, peers: BTreeMap<NodeName, Arc<Notify>>) {
+    pub(super) fn allow(&self, peers: BTreeMap<NodeName, Allowed>) {
         self.connections().identified.retain(|node, connection| {
             let stays = peers.contains_key(node);
             if !stays {
@@ -98,7 +107,8 @@ impl Listener {
         let keepalive = TcpKeepalive::new()
             .with_time(Duration::from_secs(3))
             .with_interval(Duration::from_secs(1))
-            .with_retries(3);
+            // While heartbeats go as datagrams the connection is idle, and must outlast lost probes.
+            .with_retries(8);
         // Without it, only a connection to a vanished peer lasts longer.
         let _ = SockRef::from(&stream).set_tcp_keepalive(&keepalive);
         let _ = stream.set_nodelay(true);
@@ -129,6 +139,8 @@ impl Listener {
         if self.deliver.send((node.clone(), versions)).await.is_err() {
             return;
         }
+        let datagrams = self.datagrams(node.as_str()).unwrap_or_default();
+        datagrams.set_incoming(channel.keys());
         tokio::select! {
             reason = self.receive(&mut stream, channel, &node, &connection) => {
                 if let Broken::Refused(reason) = reason {
@@ -141,7 +153,23 @@ impl Listener {
         let present = connections.identified.get(&node);
         if present.is_some_and(|present| Arc::ptr_eq(present, &connection)) {
             connections.identified.remove(&node);
+            datagrams.set_incoming(None);
         }
+    }
+
+    /// The frames of a datagram, if it belongs to a connection. Any other one gets no answer and no line in the log.
+    pub(super) fn open(&self, bytes: &[u8]) -> Option<(NodeName, Vec<Frame>)> {
+        let (name, rest) = datagram::sender(bytes)?;
+        let frames = self.datagrams(name)?.open(rest)?;
+        let connections = self.connections();
+        let (node, connection) = connections.identified.get_key_value(name)?;
+        connection.last_frame.store(boot_now().as_nanos(), Ordering::Relaxed);
+        Some((node.clone(), frames))
+    }
+
+    fn datagrams(&self, node: &str) -> Option<Arc<Datagrams>> {
+        let peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        peers.get(node).map(|allowed| Arc::clone(&allowed.datagrams))
     }
 
     /// Which node has connected, as it says itself under the shared key.
@@ -157,8 +185,8 @@ impl Listener {
         }
         let peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
         match peers.get(&node) {
-            Some(connected) => {
-                connected.notify_one();
+            Some(allowed) => {
+                allowed.connected.notify_one();
                 Ok((node, channel))
             }
             None => Err(Broken::Refused(Refusal::UnknownSender)),

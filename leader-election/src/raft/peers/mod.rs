@@ -1,4 +1,4 @@
-//! Frames to and from the other nodes, over TCP.
+//! Frames to and from the other nodes, over TCP; heartbeats go as [`datagram`]s where those arrive.
 //!
 //! Each node keeps one connection to every other one, on which it only sends ([`dialer`]); it only
 //! receives on those that it accepts ([`listener`]). [`channel`] protects the frames on the way.
@@ -6,9 +6,11 @@
 //! an unreachable peer are lost. A peer that is cut off must never delay the others.
 
 mod channel;
+mod datagram;
 mod dialer;
 mod listener;
 mod outbox;
+mod udp;
 mod unidentified;
 
 use std::collections::BTreeMap;
@@ -18,13 +20,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpSocket};
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
 use self::dialer::Dialer;
-use self::listener::{Connections, Listener};
+use self::listener::{Allowed, Connections, Listener};
 use self::outbox::Outbox;
+use self::udp::Udp;
 use super::config::RaftConfig;
 use super::frame::Frame;
 use super::key::Key;
@@ -54,6 +57,7 @@ pub(super) struct Peers {
     /// This node's address by the source, and the task that listens there.
     own_address: Option<SocketAddr>,
     listening: AbortHandle,
+    udp: Udp,
     inbox: mpsc::Receiver<(NodeName, Frame)>,
     /// One sender for each peer, and the listener. They end when this is dropped.
     tasks: JoinSet<()>,
@@ -63,8 +67,7 @@ pub(super) struct Peers {
 struct Peer {
     address: SocketAddr,
     outbox: Arc<Outbox>,
-    /// It has connected to this node, so it can be reached.
-    connected: Arc<Notify>,
+    allowed: Allowed,
     dialing: AbortHandle,
 }
 
@@ -106,6 +109,7 @@ impl Peers {
             listener,
             own_address: config.nodes.get(&config.node).copied(),
             listening,
+            udp: key.map(|_| Udp::open(address)).unwrap_or_default(),
             inbox,
             tasks,
         };
@@ -120,6 +124,7 @@ impl Peers {
         if let Some(address) = own_address.filter(|_| own_address != self.own_address) {
             self.own_address = own_address;
             self.listening.abort();
+            self.udp = self.key.as_ref().map(|_| Udp::open(address)).unwrap_or_default();
             let listener = Arc::clone(&self.listener);
             self.listening = self.tasks.spawn(listen_once_possible(listener, address));
         }
@@ -136,7 +141,7 @@ impl Peers {
                 continue;
             }
             let outbox = Arc::new(Outbox::default());
-            let connected = Arc::new(Notify::new());
+            let allowed = Allowed::default();
             let dialer = Dialer {
                 node: node.clone(),
                 address,
@@ -144,22 +149,29 @@ impl Peers {
                 key: self.key.clone(),
                 outbox: Arc::clone(&outbox),
                 backoff: BACKOFF,
-                connected: Arc::clone(&connected),
+                connected: Arc::clone(&allowed.connected),
+                datagrams: Arc::clone(&allowed.datagrams),
                 unreached: self.unreached.clone(),
                 refusals: self.refusals.clone(),
             };
             let dialing = self.tasks.spawn(dialer.run());
-            self.peers.insert(node.clone(), Peer { address, outbox, connected, dialing });
+            self.peers.insert(node.clone(), Peer { address, outbox, allowed, dialing });
         }
-        let connected =
-            |(node, peer): (&NodeName, &Peer)| (node.clone(), Arc::clone(&peer.connected));
-        self.listener.allow(self.peers.iter().map(connected).collect());
+        let allowed = |(node, peer): (&NodeName, &Peer)| (node.clone(), peer.allowed.clone());
+        self.listener.allow(self.peers.iter().map(allowed).collect());
     }
 
-    /// Queues a frame. Never waits.
-    pub(super) fn send(&self, to: &NodeName, frame: &Frame) {
-        if let Some(peer) = self.peers.get(to) {
-            peer.outbox.push(frame.encode().into());
+    /// Sends frames to one node, or queues them. Never waits.
+    pub(super) fn send(&self, to: &NodeName, frames: &[Frame]) {
+        let Some(peer) = self.peers.get(to) else { return };
+        let heartbeats = || frames.iter().filter(|frame| datagram::is_heartbeat(frame));
+        let seal = |_| peer.allowed.datagrams.seal(&self.me, heartbeats());
+        let sealed = heartbeats().next().and_then(seal);
+        let is_sent =
+            sealed.is_some_and(|it| self.udp.send(&it.bytes, peer.address) && it.is_enough);
+        // Beside other frames they go by the connection too: a grant counts only after the entry before it.
+        if !is_sent || heartbeats().count() < frames.len() {
+            frames.iter().for_each(|frame| peer.outbox.push(frame.encode().into()));
         }
     }
 
@@ -172,6 +184,9 @@ impl Peers {
         loop {
             let ended = tokio::select! {
                 1.. = self.inbox.recv_many(&mut all, INBOX) => return Ok(all),
+                (node, frames) = self.udp.receive(&self.listener) => {
+                    return Ok(frames.into_iter().map(|frame| (node.clone(), frame)).collect());
+                }
                 ended = self.tasks.join_next() => ended,
             };
             let reason = match ended {

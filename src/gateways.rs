@@ -31,7 +31,7 @@ impl Gateways {
 }
 
 /// Reads them from the kernel. None where that fails: then other rules still protect the gateway.
-fn read() -> BTreeSet<IpAddr> {
+pub fn read() -> BTreeSet<IpAddr> {
     let text = |file: &str| std::fs::read_to_string(file).unwrap_or_default();
     of(&text("/proc/self/net/route"), &text("/proc/self/net/ipv6_route"))
 }
