@@ -24,6 +24,7 @@ pub mod occupant;
 mod programs;
 pub mod samples;
 mod services;
+mod sweeps;
 pub mod tc;
 mod uplink;
 
@@ -98,6 +99,7 @@ pub struct Datapath {
     /// Whether it holds that for certain.
     has_names: bool,
     drain: Duration,
+    sweeps: sweeps::Sweeps,
     /// None if nothing is pinned: then flows that a pod had come back to it.
     flows: Option<Flows>,
     /// Until somebody takes it.
@@ -168,6 +170,7 @@ impl Datapath {
             names: Fallback::default(),
             has_names: false,
             drain,
+            sweeps: sweeps::Sweeps::default(),
             flows: unpinned.is_none().then(|| Flows::open(&pins)).transpose()?,
             samples: Some(Samples::open(&mut maps)?),
             programs: maps.into_programs(&pins, mode)?,
@@ -192,8 +195,12 @@ impl Datapath {
         pins::forget_others(&self.pins);
     }
 
-    /// When [`Datapath::apply`] should be called again with the same picture, on the boot clock:
-    /// slots become clean then. Later does no harm but cost.
+    /// When [`Datapath::apply`] should be called again with the same picture, on the boot clock.
+    pub fn next_work(&self) -> Option<Duration> {
+        self.next_deadline().into_iter().chain(self.sweeps.due).min()
+    }
+
+    /// When slots become clean. Later does no harm but cost.
     pub fn next_deadline(&self) -> Option<Duration> {
         self.tables.next_deadline()
     }
@@ -246,7 +253,8 @@ impl Datapath {
         now: Duration,
     ) -> Result<(), Error> {
         let mut lacking = Lacking::default();
-        let done = self.apply_parts(picture, update, &mut lacking);
+        let done =
+            self.sweep(update, now).and_then(|()| self.apply_parts(picture, update, &mut lacking));
         if done.is_err() || lacking.entries() > 0 {
             self.neighbourhood = None;
             self.listed = None;
@@ -262,6 +270,14 @@ impl Datapath {
             lacking.add(update.refused, Error::TooManyBackends { limit: common::BACKENDS });
         }
         lacking.into_result()
+    }
+
+    fn sweep(&mut self, update: &Update, now: Duration) -> Result<(), Error> {
+        let which = self.sweeps.take(update.has_settled, self.drain, now);
+        if self.sweeps.due.is_none() && self.tables.next_deadline().is_some() {
+            self.sweeps.plan(self.drain, now);
+        }
+        self.flows.as_mut().zip(which).map_or(Ok(()), |(flows, which)| flows.forget_ended(which))
     }
 
     fn apply_parts(
@@ -290,9 +306,6 @@ impl Datapath {
         sources.extend(direct);
         sources.extend(inside);
         self.digest.admit(self.tables.guesses())?;
-        if let Some(flows) = self.flows.as_mut().filter(|_| update.has_settled) {
-            flows.forget_ended()?;
-        }
         self.write_tables(&update.writes, lacking);
         if let Some(flows) = self.flows.as_mut().filter(|_| !update.left.is_empty()) {
             flows.forget(&update.left)?;

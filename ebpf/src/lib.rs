@@ -12,6 +12,7 @@ pub mod datapath;
 mod error;
 mod fallback;
 pub mod fence;
+mod inject;
 mod link;
 pub mod picture;
 mod pins;
@@ -33,6 +34,7 @@ pub use datapath::{Counter, DRAIN, Datapath};
 pub use error::Error;
 pub use fence::SessionFence;
 pub use herald_ebpf_common as common;
+pub use inject::Injector;
 pub use picture::{
     Affinity, Backend, Locality, Network, Picture, Policy, Protocol, ServicePort, WhenEmpty,
 };

@@ -84,7 +84,7 @@ pub(crate) fn tcx(ifindex: u32, attach_type: u32) -> io::Result<Option<Vec<(u32,
     }
 }
 
-fn bpf<T>(command: libc::c_int, attributes: &mut T) -> io::Result<i64> {
+pub(crate) fn bpf<T>(command: libc::c_int, attributes: &mut T) -> io::Result<i64> {
     // SAFETY: the kernel reads and writes `size_of::<T>()` octets of a value without padding, and
     // takes the rest of its union as zero; what its pointers point to outlives the call and is as
     // long as the value says.

@@ -32,7 +32,7 @@ use crate::slots::{Fate, Slots};
 /// requests for it; connections that the stack gets until then have this time to end.
 const NEW: Duration = Duration::from_secs(10);
 
-/// Slots become clean together, so many times in a drain time: before each, the datapath reads all flows.
+/// Slots become clean together, so many times in a drain time.
 const SETTLINGS: u32 = 16;
 
 /// One write to the kernel's maps.

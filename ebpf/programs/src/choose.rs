@@ -16,7 +16,7 @@ use herald_ebpf_common::{
 use crate::elements::Elements;
 use crate::hook::Hook;
 use crate::maps::{self, BACKENDS, FLOWS, OPENING};
-use crate::packet::{ACK, RST, SYN, TCP_FLAGS, read, words};
+use crate::packet::{ACK, SYN, TCP_FLAGS, read, words};
 
 /// A flow as its client sends it.
 #[repr(C)]
@@ -300,11 +300,11 @@ pub fn opens(ctx: &impl Hook, protocol: u8, l4: usize) -> bool {
     matches!(sign(ctx, protocol, l4), Some(Sign::Opens))
 }
 
-/// Whether the client ends its connection without a word from the pod.
+/// Whether a packet is of TCP and has one of these flags.
 #[inline(always)]
-pub fn resets(ctx: &impl Hook, protocol: u8, l4: usize) -> bool {
+pub fn has_flag(ctx: &impl Hook, protocol: u8, l4: usize, any: u8) -> bool {
     protocol == protocol::TCP
-        && read::<[u8; 2]>(ctx, l4 + TCP_FLAGS).is_some_and(|[_, flags]| flags & RST != 0)
+        && read::<[u8; 2]>(ctx, l4 + TCP_FLAGS).is_some_and(|[_, flags]| flags & any != 0)
 }
 
 /// Whether a packet begins its flow: a SYN without ACK (RFC 9293 3.5), an INIT (RFC 9260 5.1).

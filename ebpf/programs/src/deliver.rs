@@ -9,8 +9,8 @@ use herald_ebpf_common::{
 use crate::choose::IN_DOUBT;
 use crate::hook::{Checksum, Hook};
 use crate::packet::{
-    Ipv4, Ipv6, Ports, SCTP_LEN, TCP_CHECKSUM, UDP_CHECKSUM, Verdict, at, at_variable, drop, open,
-    pass, read_variable, words,
+    FIN, Ipv4, Ipv6, Ports, RST, SCTP_LEN, TCP_CHECKSUM, UDP_CHECKSUM, Verdict, at, at_variable,
+    drop, open, pass, read_variable, words,
 };
 use crate::request::Request;
 use crate::{choose, ends, maps, reverse, sctp};
@@ -35,8 +35,8 @@ pub fn deliver(
         protocol: u32::from(asked.key.protocol),
     };
     // A connection that its client resets is over at once, see `ends`: no reply will say so.
-    let is_reset = u16::from(choose::resets(ctx, asked.key.protocol, request.l4));
-    let value = ReverseValue {
+    let is_reset = u16::from(choose::has_flag(ctx, asked.key.protocol, request.l4, RST));
+    let mut value = ReverseValue {
         vip: words(&asked.key.vip),
         port_be: asked.key.port_be,
         client_port_be: asked.client_port_be * is_reset,
@@ -64,6 +64,10 @@ pub fn deliver(
     if !is_known || begins_again || is_reset != 0 {
         if flags & FROM_INSIDE == 0 && maps::is_inside(&asked.client) {
             return drop(Reason::InsideSource);
+        }
+        // Nobody answers the FIN of a connection that nobody knows. Its entry must not claim the next one of the port.
+        if !is_port_in_use && choose::has_flag(ctx, asked.key.protocol, request.l4, FIN) {
+            value.client_port_be = asked.client_port_be;
         }
         let is_kept = match is_port_in_use {
             true => maps::set_unchanged(&reverse, &value, request.l4),

@@ -48,6 +48,8 @@ const PATIENCE: u32 = 1_000;
 /// Of [`Remembered::backend`] in `OPENING`: the place of a node that was asked, and no backend's index. A Service that
 /// did without the search for a while has left such.
 const WAS_ASKED: u32 = 1 << 31;
+/// Beside that: the node was asked more than once. One question may get lost.
+const AGAIN: u32 = 1 << 30;
 
 /// How many flows this CPU may look for now: of TCP and of UDP, so that a flood of one costs the other nothing. Pinned
 /// as all maps are.
@@ -326,6 +328,11 @@ fn mark(ctx: impl Hook, number: u64) -> u64 {
     {
         // SAFETY: within the packet, see `at`; no other reference lives.
         unsafe { (*ethernet).ether_type_be = ETH_ASKED_BE };
+    } else if kind() == ASKED
+        && let Some(request) = request::left()
+    {
+        // Its TTL has run out. Nobody was asked, and must not be passed over for the next flow of these ports.
+        let _ = OPENING.remove(&request.asked.flow());
     }
     number & !OPEN
 }
@@ -354,7 +361,8 @@ fn first(flow: &FlowKey) -> u32 {
     // SAFETY: an LRU element may be recycled while it is read; then another node is asked.
     match OPENING.get_ptr(flow).map(|waiting| unsafe { *waiting }) {
         Some(Remembered { backend, identity: since }) if backend & WAS_ASKED != 0 => {
-            (backend ^ WAS_ASKED).wrapping_add((now().wrapping_sub(since) > PATIENCE).into())
+            let is_late = u32::from(now().wrapping_sub(since) > PATIENCE);
+            (backend & (AGAIN - 1)) + (is_late & (backend / AGAIN))
         }
         _ => 0,
     }
@@ -363,12 +371,15 @@ fn first(flow: &FlowKey) -> u32 {
 /// Remembers which node was asked for a flow, and since when.
 #[inline(always)]
 fn wait_for(flow: &FlowKey, place: u32) {
-    // SAFETY: as in `first`.
     let asked = WAS_ASKED | place;
-    let waits = OPENING.get_ptr(flow).is_some_and(|waiting| unsafe { (*waiting).backend } == asked);
-    if !waits {
-        let _ = OPENING.insert(flow, &Remembered { backend: asked, identity: now() }, 0);
-    }
+    // SAFETY: as in `first`.
+    let waiting = match OPENING.get_ptr(flow).map(|waiting| unsafe { *waiting }) {
+        Some(waiting) if waiting.backend & !AGAIN == asked => {
+            Remembered { backend: asked | AGAIN, ..waiting }
+        }
+        _ => Remembered { backend: asked, identity: now() },
+    };
+    let _ = OPENING.insert(flow, &waiting, 0);
 }
 
 /// About milliseconds, of a clock that starts again after seven weeks.

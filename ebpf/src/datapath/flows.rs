@@ -12,6 +12,7 @@ use herald_ebpf_common::{
 };
 
 use super::map_access::{failed, remove};
+use super::sweeps::Forget;
 use crate::Error;
 
 const V6: [&str; 2] = ["BRIEF", "REVERSE"];
@@ -28,6 +29,8 @@ pub(super) struct Flows {
     v6: [HashMap<MapData, ReverseKey, ReverseValue>; 2],
     v4: [HashMap<MapData, ReverseKey4, ReverseValue4>; 2],
     recent: Array<MapData, RecentFlows>,
+    /// The connections that were over at the last sweep.
+    ended: (BTreeSet<ReverseKey4>, BTreeSet<ReverseKey>),
 }
 
 impl Flows {
@@ -43,6 +46,7 @@ impl Flows {
                 pinned(pins, V4[KEPT], HashMap::try_from)?,
             ],
             recent: pinned(pins, RECENT, Array::try_from)?,
+            ended: Default::default(),
         })
     }
 
@@ -77,15 +81,25 @@ impl Flows {
 
     /// Forgets connections that are over: another pod may have got the next one of the same client's port, and has it
     /// still. Their last packets are looked for like those of any flow that nobody knows.
-    pub(super) fn forget_ended(&mut self) -> Result<(), Error> {
-        self.forget_v4(BRIEF, |(key, known)| known.client_port_be() == key.client_port_be())?;
-        self.forget_v6(BRIEF, |(key, known)| known.client_port_be == key.client_port_be)
+    pub(super) fn forget_ended(&mut self, which: Forget) -> Result<(), Error> {
+        let (before, mut seen) =
+            (std::mem::take(&mut self.ended), (BTreeSet::new(), BTreeSet::new()));
+        self.forget_v4(BRIEF, |(key, known)| {
+            known.client_port_be() == key.client_port_be()
+                && is_due(*key, which, &before.0, &mut seen.0)
+        })?;
+        self.forget_v6(BRIEF, |(key, known)| {
+            known.client_port_be == key.client_port_be
+                && is_due(*key, which, &before.1, &mut seen.1)
+        })?;
+        self.ended = seen;
+        Ok(())
     }
 
     fn forget_v4(
         &mut self,
         map: usize,
-        is_past: impl Fn(&(ReverseKey4, ReverseValue4)) -> bool,
+        is_past: impl FnMut(&(ReverseKey4, ReverseValue4)) -> bool,
     ) -> Result<(), Error> {
         let past: Vec<_> = self.v4[map].iter().filter_map(Result::ok).filter(is_past).collect();
         for (key, _) in past {
@@ -101,7 +115,7 @@ impl Flows {
     fn forget_v6(
         &mut self,
         map: usize,
-        is_past: impl Fn(&(ReverseKey, ReverseValue)) -> bool,
+        is_past: impl FnMut(&(ReverseKey, ReverseValue)) -> bool,
     ) -> Result<(), Error> {
         let past: Vec<_> = self.v6[map].iter().filter_map(Result::ok).filter(is_past).collect();
         for (key, _) in past {
@@ -109,6 +123,13 @@ impl Flows {
         }
         Ok(())
     }
+}
+
+/// Whether a connection that is over is forgotten now. If not, it is noted for the next sweep.
+fn is_due<K: Ord>(key: K, which: Forget, before: &BTreeSet<K>, seen: &mut BTreeSet<K>) -> bool {
+    let is_due = which == Forget::All || before.contains(&key);
+    seen.extend((!is_due).then_some(key));
+    is_due
 }
 
 fn pinned<M>(

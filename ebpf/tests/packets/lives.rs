@@ -20,7 +20,7 @@ const NODES: u8 = 3;
 const START: Duration = Duration::from_secs(1 << 30);
 pub const SYN: u8 = 0x02;
 pub const ACK: u8 = 0x10;
-const FIN_ACK: u8 = 0x11;
+pub const FIN_ACK: u8 = 0x11;
 pub const RST: u8 = 0x04;
 
 /// The pods of the Service, by node and number, and whether each is ready.
@@ -119,12 +119,12 @@ pub fn flows(ports: std::ops::Range<u16>) -> impl Iterator<Item = Flow> {
 
 pub struct Cluster {
     pub nodes: BTreeMap<u8, Kernel>,
-    now: Duration,
+    pub now: Duration,
     finds_flows: bool,
     /// What each node did with the last packet.
     way: Vec<(u8, &'static str)>,
     /// A node that gets nothing.
-    dead: Option<u8>,
+    pub dead: Option<u8>,
 }
 
 impl Cluster {
@@ -150,7 +150,7 @@ impl Cluster {
     }
 
     /// The pod that gets a packet in the end, and how many nodes had it.
-    fn carry(&mut self, mut packet: Vec<u8>) -> (Option<(u8, u8)>, u8) {
+    pub fn carry(&mut self, mut packet: Vec<u8>) -> (Option<(u8, u8)>, u8) {
         self.way.clear();
         for hops in 1..128 {
             let at = packet[5] - 10;
@@ -180,7 +180,7 @@ impl Cluster {
     }
 
     /// Nobody has answered for so long that a node asks the next one.
-    fn lose_patience(&self) {
+    pub fn lose_patience(&self) {
         for kernel in self.nodes.values() {
             let data = MapData::from_pin(pins(kernel).join("OPENING")).unwrap();
             let mut waiting: HashMap<_, FlowKey, Remembered> =
@@ -194,7 +194,7 @@ impl Cluster {
     }
 
     /// The pod ends a connection.
-    fn end(&mut self, flow: Flow, pod: (u8, u8)) {
+    pub fn end(&mut self, flow: Flow, pod: (u8, u8)) {
         let asked = flow.frame(1);
         let (from, to) = (address(asked.to.ip(), pod), asked.from);
         let reply = Frame { source: mac(pod.0), destination: CLIENT, from, to, ..asked };

@@ -28,6 +28,7 @@ mod restore_model;
 mod room;
 mod samples;
 mod sctp;
+mod strays;
 mod survivors;
 mod unpinned;
 
