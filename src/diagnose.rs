@@ -5,52 +5,29 @@
 //! listen there. Only what stops clients is a cause. Everything else that is not as somebody may
 //! expect is in `herald status`.
 //!
-//! The command ([`crate::cli::diagnose`]) asks the speaker and tries the endpoints; this module draws
+//! The command ([`crate::cli::diagnose`]) asks the speaker and has a test client try the way; this module draws
 //! the conclusions. Read [`Evidence`] for what it knows, and `service` for the order of questions.
 
 mod backend;
+mod cluster;
+mod evidence;
 mod paste;
 mod service;
 #[cfg(test)]
 mod tests;
 mod text;
+mod way;
+mod words;
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use serde::Serialize;
 
+pub use self::evidence::{ClientSees, Cluster, Evidence, Way};
 pub use self::service::{diagnose, endpoints_to_try};
-pub use self::text::text;
+pub use self::text::{summary, text};
+pub use self::words::words;
 use crate::status::reasons::Explained;
-use crate::status::{Report, ServiceDetails};
-
-/// Everything that is known about one Service.
-#[derive(Clone, Copy, Debug)]
-pub struct Evidence<'a> {
-    /// What the speaker on this node reports.
-    pub report: &'a Report,
-    /// What the cluster says about the Service.
-    pub service: &'a ServiceDetails,
-    /// Only this one of its VIPs, if somebody asks about one.
-    pub vip: Option<IpAddr>,
-    /// Endpoints to which this node tried to connect, with what became of it.
-    pub tried: &'a [(SocketAddr, Connected)],
-    /// The MAC at which a client looks for the VIP, as the client says.
-    pub client_sees: Option<&'a str>,
-    /// Whether kube-proxy runs in IPVS mode here, and the kernel answers ARP for its addresses.
-    pub kernel_answers_for_ipvs: bool,
-}
-
-/// What became of a connection to an endpoint.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Connected {
-    /// The endpoint accepted it.
-    Accepted,
-    /// The endpoint refused it: no program listens at the port.
-    Refused,
-    /// No answer came in time.
-    Silent,
-}
 
 /// Whether clients reach a Service, and why not.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -61,6 +38,10 @@ pub struct Diagnosis {
     /// What stops clients, in the order in which their packets meet it. Empty: nothing that can be
     /// seen from here.
     pub causes: Vec<Cause>,
+    /// The ports at which a test client got an answer.
+    pub answered: Vec<String>,
+    /// What no packet has shown, and why. There is no problem only if this and `causes` are empty.
+    pub untried: Vec<String>,
     /// What was found to be right.
     pub checked: Vec<String>,
     /// What stops nobody, but may explain what somebody sees.

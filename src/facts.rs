@@ -49,6 +49,12 @@ pub struct Facts {
     /// That of old speakers does not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub finds_flows: bool,
+    /// Nodes whose names this node asked for without getting an answer.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub names_unheard: BTreeSet<String>,
+    /// Why it cannot say names, if so.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub names_fault: Option<String>,
     /// Ports that Services want at the nodes' own addresses, and that no program uses here.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub free_ports: BTreeSet<Listener>,

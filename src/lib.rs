@@ -39,6 +39,7 @@ pub mod interfaces;
 pub mod kubernetes;
 pub mod label;
 pub mod metrics;
+pub mod names;
 pub mod node_addresses;
 pub mod observed;
 mod private_file;

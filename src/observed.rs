@@ -7,10 +7,12 @@
 //! what the objects of Kubernetes, MetalLB and Cilium have in common.
 
 mod advertisement;
+mod application;
 mod balancer;
 mod endpoint;
 mod exclusion;
 mod invalid_object;
+mod names;
 mod node;
 mod object;
 mod pattern;
@@ -32,6 +34,7 @@ pub use balancer::{CiliumIpam, OtherBalancer, Product};
 pub use endpoint::{Endpoint, EndpointPort};
 pub use exclusion::Exclusions;
 pub use invalid_object::InvalidObject;
+pub use names::{Naming, Route};
 pub use node::{MOST_WEIGHT, Node, WEIGHT};
 pub use object::{Kind, ObjectKey, Subject};
 pub use pattern::{Pattern, PatternError};
@@ -102,6 +105,13 @@ pub struct Observed {
     pub services: Shared<BTreeMap<ServiceName, Arc<Service>>>,
     /// The endpoints of each Service, sorted by address.
     pub endpoints: Shared<Endpoints>,
+    /// Gateways, and the Ingresses and HTTPRoutes with names of the local network.
+    #[serde(
+        default,
+        deserialize_with = "of_known_kinds",
+        skip_serializing_if = "BTreeMap::is_empty"
+    )]
+    pub routes: BTreeMap<ObjectKey, Route>,
     /// Nodes by name.
     pub nodes: BTreeMap<String, Node>,
     /// The labels of namespaces, by the name of the namespace.
@@ -152,9 +162,9 @@ impl Observed {
 }
 
 /// A saved state of an older speaker may have kinds that are not read any more.
-fn of_known_kinds<'de, D: Deserializer<'de>>(
+fn of_known_kinds<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     deserializer: D,
-) -> Result<BTreeMap<ObjectKey, OtherBalancer>, D::Error> {
-    let saved = BTreeMap::<Subject, OtherBalancer>::deserialize(deserializer)?;
+) -> Result<BTreeMap<ObjectKey, T>, D::Error> {
+    let saved = BTreeMap::<Subject, T>::deserialize(deserializer)?;
     Ok(saved.into_iter().filter_map(|(it, other)| Some((it.key()?.clone(), other))).collect())
 }

@@ -16,6 +16,7 @@ mod history;
 mod history_table;
 mod issues;
 mod labels;
+mod names;
 mod peer_reasons;
 pub mod reasons;
 mod report;
@@ -23,7 +24,7 @@ mod sample_reasons;
 mod text;
 pub mod wait_reason;
 
-pub use self::details::{EndpointDetails, PortDetails, ServiceDetails};
+pub use self::details::{EndpointDetails, NetworkDetails, PortDetails, ServiceDetails, Subnet};
 pub use self::diagnosis_reasons::DiagnosisReason;
 pub use self::flows::{Flow, FlowSum, Flows, Recent, line, table};
 pub use self::fold::fold;
@@ -34,6 +35,7 @@ pub use self::issues::{
     some,
 };
 pub use self::labels::{ElectionKind, InterfaceReason, KernelRefusal, Mode, Order, RetryReason};
+pub use self::names::Name;
 pub use self::reasons::StateReason;
 pub use self::report::{
     Addresses, Backend, Conflict, Datapath, EgressProgram, Election, Fence, Founding, Frames,

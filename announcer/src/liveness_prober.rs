@@ -139,8 +139,9 @@ impl LivenessProber {
                 },
                 changed = self.links.changed() => match changed {
                     Ok(()) => {
+                        // That takes in a change of the nodes too, of which no other branch would hear.
                         self.reopen()?;
-                        Input::Tick
+                        Input::Wanted(self.requested.borrow().clone())
                     }
                     Err(_) => return Err(Error::LinksEnded),
                 },

@@ -14,7 +14,7 @@ use tokio::io::unix::AsyncFd;
 
 use crate::dhcp_message::CLIENT_PORT;
 use crate::error::Error;
-use crate::wire::{ethernet, ipv4, ipv6, tcp, udp};
+use crate::wire::{MacAddr, ethernet, ipv4, ipv6, tcp, udp};
 
 /// What a socket is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +35,8 @@ pub enum Kind {
     /// Receives UDP datagrams of this Ethernet type from or for the first port, and TCP segments for the
     /// second.
     Tests(u16, u16, u16),
+    /// Receives what a machine with this MAC would, also from this node itself: frames for it, ARP, and ICMPv6.
+    Client(MacAddr),
 }
 
 /// A socket for one interface. It stops working when the interface is deleted.
@@ -87,15 +89,33 @@ impl PacketSocket {
     /// The kernel's refusal.
     pub fn use_offload_header(&self) -> Result<(), Error> {
         const PACKET_VNET_HDR: libc::c_int = 15;
-        let on: libc::c_int = 1;
-        // SAFETY: an int that outlives the call, and its size.
+        self.set_option::<libc::c_int>(PACKET_VNET_HDR, &1)
+    }
+
+    /// Has the card take frames for a further MAC while this socket is open.
+    ///
+    /// # Errors
+    /// The kernel's refusal.
+    pub fn receive_for(&self, mac: MacAddr) -> Result<(), Error> {
+        const PACKET_MR_UNICAST: u16 = 3;
+        let mr_type =
+            if mac.is_multicast() { libc::PACKET_MR_MULTICAST as u16 } else { PACKET_MR_UNICAST };
+        let mut mr_address = [0; 8];
+        mr_address[..6].copy_from_slice(&mac.0);
+        let request =
+            libc::packet_mreq { mr_ifindex: self.ifindex as i32, mr_type, mr_alen: 6, mr_address };
+        self.set_option(libc::PACKET_ADD_MEMBERSHIP, &request)
+    }
+
+    fn set_option<T>(&self, option: libc::c_int, value: &T) -> Result<(), Error> {
+        // SAFETY: a value that outlives the call, and its size.
         let result = unsafe {
             libc::setsockopt(
                 self.socket.get_ref().as_raw_fd(),
                 libc::SOL_PACKET,
-                PACKET_VNET_HDR,
-                (&raw const on).cast(),
-                size_of_val(&on) as libc::socklen_t,
+                option,
+                std::ptr::from_ref(value).cast(),
+                size_of_val(value) as libc::socklen_t,
             )
         };
         let failed =
@@ -161,6 +181,7 @@ fn address(ifindex: u32, kind: Kind) -> SockAddr {
         Kind::Solicitations | Kind::NdpClaims => ethernet::IPV6,
         Kind::Dhcp => ethernet::IPV4,
         Kind::Tests(ether_type, ..) => ether_type,
+        Kind::Client(_) => libc::ETH_P_ALL as u16,
     };
     let link = libc::sockaddr_ll {
         sll_family: libc::AF_PACKET as u16,
@@ -192,6 +213,7 @@ fn filter(ifindex: u32, kind: Kind) -> Option<Vec<SockFilter>> {
     let mut program = for_this_link(ifindex);
     match kind {
         Kind::Send => return None,
+        Kind::Client(mac) => return Some(for_client(mac)),
         Kind::ArpClaims => return Some(arp_claims(ifindex, &[])),
         // The field ar$op is "request".
         Kind::Arp => program.extend(require(libc::BPF_H, HEADER + 6, 1)),
@@ -232,6 +254,17 @@ fn filter(ifindex: u32, kind: Kind) -> Option<Vec<SockFilter>> {
     }
     program.push(accept());
     Some(program)
+}
+
+fn for_client(MacAddr([_, _, last @ ..]): MacAddr) -> Vec<SockFilter> {
+    let mut program = vec![load(libc::BPF_W, 2)];
+    program.extend(accept_if_equal(u32::from_be_bytes(last)));
+    program.push(load(libc::BPF_H, HEADER - 2));
+    program.extend(accept_if_equal(ethernet::ARP.into()));
+    program.extend(require(libc::BPF_H, HEADER - 2, ethernet::IPV6.into()));
+    program.extend(require(libc::BPF_B, NEXT_HEADER, ipv6::NEXT_HEADER_ICMPV6.into()));
+    program.push(accept());
+    program
 }
 
 /// A program for a UDP socket, which sees datagrams with their headers: accepts those from this port.

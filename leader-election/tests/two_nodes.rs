@@ -164,3 +164,28 @@ fn no_single_fault_of_any_length_makes_both_answer() {
         }
     });
 }
+
+#[test]
+fn one_node_grows_to_five_and_shrinks_again_without_asking_the_network() {
+    each_seed(0..20, |seed| {
+        let mut world = World::new(seed, 5, 2, IDEAL);
+        (world.voters, world.timing) = (Voters::Witnessed, None);
+        world.patience.forget_after = std::time::Duration::from_secs(2);
+        let mut before = 0;
+        for (count, voters) in [(1, 1), (2, 2), (3, 3), (5, 5), (4, 3), (3, 3), (2, 2), (1, 1)] {
+            (count..before).for_each(|node| world.leave(node, Request::Close));
+            world.list(world.nodes[..count].iter().map(|node| node.name.clone()).collect());
+            for _ in 0..6000 {
+                world.run_for(MS);
+                // A handover takes some round trips.
+                let most = if before == 0 { 2000 } else { 50 };
+                assert!(
+                    world.run_while(most * MS, World::all_announced).is_some(),
+                    "{count} nodes"
+                );
+            }
+            assert_eq!(world.voters().len(), voters, "{count} nodes");
+            before = count;
+        }
+    });
+}

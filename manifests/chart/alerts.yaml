@@ -2,9 +2,24 @@
 groups:
 - name: herald
   rules:
+  - alert: HeraldElectionStopped
+    expr: min(herald_unknown_since_timestamp_seconds) > 0
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: No speaker has a session, so no address is answered.
+      description: "The first line of `herald status` says who is missing."
+  - alert: HeraldStateNotWritable
+    expr: max by (instance) (herald_state_not_writable) > 0
+    for: 1m
+    labels: {severity: warning}
+    annotations:
+      summary: The disk of {{ $labels.instance }} is full or read-only.
+      description: "Its speaker ends at the next election."
   - alert: HeraldAddressNotAnnounced
     expr: >-
       max by (vip) (herald_vip_announced) == 0 and max by (vip) (herald_backends{state="used"}) > 0
+      unless on () min(herald_unknown_since_timestamp_seconds) > 0
     for: 1m
     labels: {severity: critical}
     annotations:

@@ -15,9 +15,9 @@ advertisements: {}
 #    interfaces: [eth0]
 
 # Who decides which node answers for an address:
-#   auto   raft if there are at least three nodes when Herald is installed, and more than half of them reach
+#   auto   raft if, when Herald is installed, more than half of the nodes reach
 #          each other at TCP port 7950; else lease. Later it stays as it is, also after an upgrade.
-#   raft   the speakers among themselves. A dead node's addresses move after 0.6 s, also while the API
+#   raft   the speakers among themselves. A dead node's addresses move after 0.2 s, also while the API
 #          server is away. When it starts for the first time, more than half of the Nodes must be up and
 #          have a speaker.
 #   lease  the API server. A dead node's addresses move after 5 s.
@@ -44,6 +44,14 @@ loadBalancerClass: ""
 # Announce also from nodes that are labelled node.kubernetes.io/exclude-from-external-load-balancers, as
 # kubeadm labels its control plane.
 ignoreExcludeLabel: false
+
+# Which names are said by multicast DNS, for every machine in the network to see. asked: herald.io/hostname, and hosts
+# of Ingresses and HTTPRoutes that end with .local. all: NAME.local for every other Service too. none.
+names: asked
+
+# With two nodes and raft: when one goes on without the other. gateway, both-sides or strict;
+# leader-election/README.md compares them.
+twoNodes: gateway
 # As RUST_LOG takes it, for example debug.
 logLevel: ""
 # More flags of `herald speaker`, and more environment.

@@ -1,31 +1,35 @@
 //! `herald diagnose`: asks the speaker on this node, tries the endpoints from here, and says why
 //! clients do not reach a Service.
 
-use std::collections::BTreeSet;
-use std::io::{self, IsTerminal, Write};
-use std::net::{IpAddr, SocketAddr, TcpStream};
+mod api;
+mod client;
+mod pods;
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::fs;
+use std::io::Write;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc::{self, Sender};
 use std::time::Duration;
-use std::{fs, thread};
 
 use anyhow::{Context, ensure};
 use clap::Args;
-use herald_announcer::MacAddr;
-use herald_leader_election::clock::boot_now;
 
 use crate::cli::{Output, control};
-use crate::diagnose::{Connected, Diagnosis, Evidence, diagnose, endpoints_to_try, text};
+use crate::diagnose::{
+    ClientSees, Cluster, Diagnosis, Evidence, diagnose, endpoints_to_try, summary, text,
+};
 use crate::serve::socket::Ask;
-use crate::status::{Report, ServiceDetails, age_of_state};
+use crate::status::{NetworkDetails, Report, ServiceDetails, age_of_state};
 
 /// Say why clients do not reach a Service, and what to do.
 ///
-/// Follows the way of a client's packet: does the Service get an address, does one node answer for
-/// it, do endpoints take the traffic, does a program listen there. Connects to the endpoints from this
-/// node to find out: to 64 of each address, or to 4 if all Services are asked about.
+/// A test client goes the way of a real one. It has a MAC of its own and a free address of a pool, asks for the
+/// Service's address, connects through the holder, and says what the port speaks (HTTP, TLS, SSH, DNS and others). This
+/// node also tries up to 64 endpoints of each address. It says "no problem" only if every port has answered.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -39,14 +43,27 @@ A client may look for an address at the MAC of a machine that does not hold it a
   herald diagnose 192.168.1.240 --client-sees 02:00:00:00:01:0b
 `manifests/kubectl-herald` does that by itself.
 
-Exit code 0 if no problem can be seen from here, 1 if there is one, 2 if it cannot be said.")]
+Exit code 1 if it finds a cause, 0 if it finds none, 2 if it cannot ask. The first line, and
+`untried` in JSON, say whether packets have shown all of it.")]
 pub struct DiagnoseArgs {
-    /// The Service, as NAMESPACE/NAME or NAME, or one of its addresses. Without it, all Services.
+    /// The Service, as NAMESPACE/NAME or NAME, or one of its addresses or .local names. Without it, all Services.
     #[arg(value_name = "SERVICE|VIP")]
     target: Option<String>,
-    /// The MAC at which a client looks for the address.
+    /// The MAC at which a client looks for the address; `incomplete` if it got no answer, or `no-route`.
     #[arg(long, value_name = "MAC", requires = "target")]
-    client_sees: Option<MacAddr>,
+    client_sees: Option<ClientSees>,
+    /// The address of that client.
+    #[arg(long, value_name = "IP")]
+    client: Option<IpAddr>,
+    /// A free address for the test client, where pools have none; one for each network.
+    #[arg(long, value_name = "IP", value_delimiter = ',')]
+    from: Vec<IpAddr>,
+    /// Do without the test client: a switch with port security may shut a port at which it sees a second MAC.
+    #[arg(long, conflicts_with = "from")]
+    no_test_client: bool,
+    /// Outside of a pod: where to read NetworkPolicies, and pools of other namespaces.
+    #[arg(long, value_name = "FILE")]
+    kubeconfig: Option<PathBuf>,
     /// Directory of the speaker's socket, as given to `herald speaker`.
     #[arg(long, value_name = "DIR", default_value = "/run/herald", env = "HERALD_RUN_DIR")]
     run_dir: PathBuf,
@@ -55,12 +72,10 @@ pub struct DiagnoseArgs {
     output: Output,
 }
 
-/// An endpoint in the cluster answers within a millisecond, or not at all.
-const PATIENCE: Duration = Duration::from_secs(1);
-/// Endpoints of each address that are tried: of one Service, and of each of all.
-const MOST: (usize, usize) = (64, 4);
-/// Connections that are tried at a time.
-const AT_ONCE: usize = 64;
+/// How long a program may take for its answer.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// Endpoints of each address that are tried.
+const MOST: usize = 64;
 /// Something cannot be said: the code that clap has for wrong arguments too.
 const UNKNOWN: u8 = 2;
 
@@ -80,7 +95,8 @@ pub fn run(args: &DiagnoseArgs, out: &mut impl Write) -> anyhow::Result<ExitCode
     let is_well = found.iter().all(|it| it.causes.is_empty());
     match args.output {
         Output::Json => writeln!(out, "{}", serde_json::to_string_pretty(&found)?)?,
-        Output::Table => print(&found, args.target.is_some(), out)?,
+        Output::Table if args.target.is_none() => write!(out, "{}", summary(&found))?,
+        Output::Table => write!(out, "{}", found.iter().map(text).collect::<Vec<_>>().join("\n"))?,
     }
     Ok(if is_well { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -90,16 +106,6 @@ fn complain(error: &anyhow::Error) {
     eprintln!("herald: {error:#}");
 }
 
-/// All that are asked for; of all Services, only those with a problem are printed.
-fn print(found: &[Diagnosis], is_asked: bool, out: &mut impl Write) -> io::Result<()> {
-    let shown: Vec<_> = found.iter().filter(|it| is_asked || !it.causes.is_empty()).collect();
-    if shown.is_empty() {
-        return writeln!(out, "{} Services: no problem can be seen from here", found.len());
-    }
-    let texts: Vec<_> = shown.into_iter().map(text).collect();
-    write!(out, "{}", texts.join("\n"))
-}
-
 fn diagnoses(args: &DiagnoseArgs) -> anyhow::Result<Vec<Diagnosis>> {
     let run_dir = &args.run_dir;
     let report = control::report(run_dir)?;
@@ -107,10 +113,9 @@ fn diagnoses(args: &DiagnoseArgs) -> anyhow::Result<Vec<Diagnosis>> {
     let names = match (&args.target, vip) {
         (None, _) => report.services.iter().map(|service| service.name.clone()).collect(),
         (Some(_), Some(vip)) => services_at(&report, vip)?,
+        (Some(name), None) if name.ends_with(".local") => services_named(&report, name)?,
         (Some(name), None) => vec![name.clone()],
     };
-    let client_sees = args.client_sees.map(|mac| mac.to_string());
-    let kernel_answers_for_ipvs = kernel_answers_for_ipvs();
     let mut all = Vec::new();
     for name in names {
         let services: Vec<ServiceDetails> =
@@ -123,21 +128,93 @@ fn diagnoses(args: &DiagnoseArgs) -> anyhow::Result<Vec<Diagnosis>> {
         );
         all.extend(services);
     }
-    let most = if args.target.is_some() { MOST.0 } else { MOST.1 };
-    let endpoints: BTreeSet<_> =
-        all.iter().flat_map(|service| endpoints_to_try(&report, service, most)).collect();
-    let tried = connect(&Vec::from_iter(endpoints));
-    let diagnosis = |service| {
-        diagnose(&Evidence {
-            report: &report,
+    // An older speaker does not tell it.
+    let network =
+        control::ask(run_dir, &Ask::Network).and_then(|it| control::read(&it)).unwrap_or_default();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    Ok(runtime.block_on(examine(args, &report, &network, &all, vip)))
+}
+
+async fn examine(
+    args: &DiagnoseArgs,
+    report: &Report,
+    network: &NetworkDetails,
+    services: &[ServiceDetails],
+    vip: Option<IpAddr>,
+) -> Vec<Diagnosis> {
+    let endpoints = services.iter().flat_map(|service| endpoints_to_try(report, service, MOST));
+    let progress = Progress::default();
+    let plan = client::Plan { report, network, services, from: &args.from, progress: &progress };
+    let ways = async { if args.no_test_client { BTreeMap::new() } else { plan.ways().await } };
+    let (tried, ways) = tokio::select! {
+        found = async { tokio::join!(pods::connect(endpoints.collect(), &progress), ways) } => found,
+        never = progress.show() => match never {},
+    };
+    let client =
+        args.client.map(|ip| (ip, network.subnets.iter().any(|it| it.network.contains(ip))));
+    let (client_sees, kernel_answers_for_ipvs) = (args.client_sees, kernel_answers_for_ipvs());
+    let (tried, ways) = (&tried[..], &ways);
+    let with = |cluster: &Cluster| -> Vec<Diagnosis> {
+        let evidence = |service| Evidence {
+            report,
             service,
             vip,
-            tried: &tried,
-            client_sees: client_sees.as_deref(),
+            tried,
+            ways,
+            cluster,
+            client,
+            client_sees,
             kernel_answers_for_ipvs,
-        })
+        };
+        services.iter().map(|service| diagnose(&evidence(service))).collect()
     };
-    Ok(all.iter().map(diagnosis).collect())
+    let found = with(&Cluster::default());
+    if found.iter().all(|it| it.causes.is_empty()) {
+        return found;
+    }
+    with(&api::cluster(args.kubeconfig.as_deref()).await)
+}
+
+/// How many requests have ended, and how many there are.
+#[derive(Default)]
+struct Progress(Cell<usize>, Cell<usize>);
+
+impl Progress {
+    fn add(&self, requests: usize) {
+        self.1.update(|all| all + requests);
+    }
+
+    fn ended(&self) {
+        self.0.update(|ended| ended + 1);
+    }
+
+    /// Also without a terminal: `kubectl exec` has none.
+    async fn show(&self) -> Infallible {
+        let mut said = None;
+        loop {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            let (ended, all) = (self.0.get(), self.1.get());
+            if said.replace(ended) != Some(ended) {
+                eprintln!("waiting for answers: {ended} of {all} requests have ended");
+            }
+        }
+    }
+}
+
+/// The Services to which a name of the local network leads.
+fn services_named(report: &Report, name: &str) -> anyhow::Result<Vec<String>> {
+    let found =
+        report.names.iter().find(|it| it.wanted == name || it.name.as_deref() == Some(name));
+    let found = found.with_context(|| {
+        format!("nothing asks for the name {name}: annotate a Service with herald.io/hostname")
+    })?;
+    let address = found.addresses.first();
+    services_at(
+        report,
+        *address.with_context(|| {
+            format!("{} has no address of Herald's in its status", found.object)
+        })?,
+    )
 }
 
 /// The Services that have an address, also one from somebody else.
@@ -149,40 +226,6 @@ fn services_at(report: &Report, vip: IpAddr) -> anyhow::Result<Vec<String>> {
     let names: Vec<_> = services.map(|service| service.name.clone()).collect();
     ensure!(!names.is_empty(), "no Service has the address {vip}: see `kubectl get services -A`");
     Ok(names)
-}
-
-/// Connects to all, many at once, and closes the connections without a word. Tells a person who waits how far it is.
-fn connect(endpoints: &[SocketAddr]) -> Vec<(SocketAddr, Connected)> {
-    let try_it = |endpoint: SocketAddr| match TcpStream::connect_timeout(&endpoint, PATIENCE) {
-        Ok(_) => Connected::Accepted,
-        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => Connected::Refused,
-        Err(_) => Connected::Silent,
-    };
-    let (next, (tell, told)) = (AtomicUsize::new(0), mpsc::channel());
-    let work = |tell: Sender<_>| {
-        while let Some(endpoint) = endpoints.get(next.fetch_add(1, Ordering::Relaxed)) {
-            // Whoever is told waits for all of them.
-            let _ = tell.send((*endpoint, try_it(*endpoint)));
-        }
-    };
-    let work = &work;
-    thread::scope(|scope| {
-        for _ in 0..endpoints.len().min(AT_ONCE) {
-            let tell = tell.clone();
-            scope.spawn(move || work(tell));
-        }
-        drop(tell);
-        let (mut tried, mut said) = (Vec::new(), boot_now());
-        for result in told {
-            tried.push(result);
-            if boot_now().since(said) >= PATIENCE && io::stderr().is_terminal() {
-                eprintln!("tried {} of {} endpoints", tried.len(), endpoints.len());
-                said = boot_now();
-            }
-        }
-        tried.sort_unstable_by_key(|(endpoint, _)| *endpoint);
-        tried
-    })
 }
 
 /// In IPVS mode kube-proxy gives all addresses of Services to an interface of each node. The kernel

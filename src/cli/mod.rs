@@ -62,8 +62,7 @@ impl Command {
     }
 }
 
-/// The image's build (testbed/image) sets it to the version and the commit. Cargo alone does not, so
-/// that a new commit compiles nothing anew.
+/// With the commit in an image (testbed/image) and after `cargo install --git` (src/build.rs).
 const VERSION: &str = match option_env!("HERALD_VERSION") {
     Some(version) => version,
     None => env!("CARGO_PKG_VERSION"),

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use super::{Cause, Connected, Diagnosis, Evidence, paste};
+use herald_announcer::exchange::Outcome;
+
+use super::cluster::with_policies;
+use super::{Cause, Diagnosis, Evidence, paste};
 use crate::desired::Unused;
 use crate::label::Named;
 use crate::observed::ServiceName;
@@ -31,7 +34,6 @@ pub(super) fn causes_behind(evidence: &Evidence<'_>, vip: &Vip, diagnosis: &mut 
         0 => format!("kube-proxy takes the traffic of {}", vip.address),
         _ => format!("{used} of {all} endpoints get the traffic of {}", vip.address),
     });
-    tried(evidence, vip, diagnosis);
 }
 
 fn why_no_backend(service: &ServiceDetails, vip: &Vip) -> Vec<Cause> {
@@ -75,8 +77,9 @@ fn why_no_backend(service: &ServiceDetails, vip: &Vip) -> Vec<Cause> {
     vec![cause]
 }
 
-/// What the connections to the VIP's endpoints say.
-fn tried(evidence: &Evidence<'_>, vip: &Vip, diagnosis: &mut Diagnosis) {
+/// What the connections to the VIP's endpoints say. They come from this node, and name the pod where the test
+/// client knows only that one fails.
+pub(super) fn tried(evidence: &Evidence<'_>, vip: &Vip, diagnosis: &mut Diagnosis) {
     let name = evidence.service.name.parse::<ServiceName>().unwrap_or_default();
     let is_meant = |endpoint: &SocketAddr| {
         let is_it = |it: &Backend| (it.address, it.port) == (endpoint.ip(), endpoint.port());
@@ -88,18 +91,41 @@ fn tried(evidence: &Evidence<'_>, vip: &Vip, diagnosis: &mut Diagnosis) {
         let names: Vec<_> = tried.map(|(endpoint, _)| endpoint.to_string()).collect();
         (!names.is_empty()).then(|| some(&names))
     };
-    if let Some(accepted) = of(Connected::Accepted) {
-        diagnosis.checked.push(format!("a program accepts connections at {accepted}"));
-    }
-    if let Some(refused) = of(Connected::Refused) {
-        let evidence = format!("{refused} refused a connection");
-        let cause = Cause::new(DiagnosisReason::TargetPortClosed, evidence);
-        diagnosis.causes.push(cause.paste(paste::edit(&name)));
-    }
-    if let Some(silent) = of(Connected::Silent) {
-        let node = &evidence.report.node;
-        let evidence = format!("{silent} did not answer {node}");
-        let command = format!("kubectl get networkpolicies -n {}", name.namespace);
-        diagnosis.causes.push(Cause::new(DiagnosisReason::PodSilent, evidence).paste(command));
+    diagnosis.checked.extend(of(Outcome::Answered).map(|it| format!("a program answers at {it}")));
+    diagnosis
+        .checked
+        .extend(of(Outcome::Accepted).map(|it| format!("a program accepts connections at {it}")));
+    let has =
+        |reason: DiagnosisReason| diagnosis.causes.iter().any(|it| it.reason == reason.label());
+    // To a socket an ICMP error is a refusal too.
+    let refused = of(Outcome::Refused).filter(|_| !has(DiagnosisReason::PodRejects)).map(|pods| {
+        Cause::new(DiagnosisReason::TargetPortClosed, format!("{pods} refused a connection"))
+            .paste(paste::edit(&name))
+    });
+    let hanging = of(Outcome::Hanging).map(|pods| {
+        let cause = Cause::new(
+            DiagnosisReason::ProgramHangs,
+            format!("{pods} accepted a connection, and did not answer"),
+        );
+        cause.paste(paste::pods(&name, &evidence.service.selector))
+    });
+    let mut silent =
+        of(Outcome::Silent).map(|pods| format!("{pods} did not answer {}", evidence.report.node));
+    // A policy may keep nodes out and let clients in.
+    let is_harmless = has(DiagnosisReason::PodRejects)
+        || diagnosis.causes.is_empty() && !diagnosis.answered.is_empty();
+    diagnosis.notes.extend(silent.take_if(|_| is_harmless));
+    let silent = silent.map(|seen| with_policies(evidence, DiagnosisReason::PodSilent, seen));
+    for cause in [hanging, refused, silent].into_iter().flatten() {
+        let explains = |it: &Cause| match cause.reason == DiagnosisReason::PodSilent.label() {
+            true => it.reason == DiagnosisReason::ClientsKeptOut.label(),
+            false => {
+                it.reason == cause.reason || it.reason == VipReason::AllNotReadyTogether.label()
+            }
+        };
+        let place = diagnosis.causes.iter().position(explains).unwrap_or(diagnosis.causes.len());
+        let follow: Vec<_> = diagnosis.causes.extract_if(.., |it| explains(it)).collect();
+        diagnosis.causes.insert(place, cause);
+        diagnosis.notes.extend(follow.into_iter().map(|it| it.evidence));
     }
 }

@@ -9,7 +9,9 @@ use crate::observed::{CILIUM_PREFIX, NameParts};
 
 const LOAD_BALANCERS: &str =
     "kubectl get services --all-namespaces --field-selector spec.type=LoadBalancer";
-const POOLS: &str = "kubectl get ipaddresspools --all-namespaces -o yaml";
+pub(super) const KUBE_PROXY: &str = "kubectl edit configmap kube-proxy -n kube-system";
+/// A cluster may have the kinds of one product alone.
+pub(super) const POOLS: &str = "kubectl get -A -o yaml $(kubectl api-resources -o name | grep -E '^(ipaddress|ciliumloadbalancerip)pools' | paste -sd, -)";
 
 /// What shows or ends the reason for which Services have no address.
 pub(super) fn for_refusal(reason: RefusalReason, service: &NameParts) -> String {
@@ -49,14 +51,18 @@ pub(super) fn for_nodes(reason: Ineligible, nodes: &[&str], pool: &str) -> Optio
         Ineligible::Cordoned => format!("kubectl uncordon {names}"),
         Ineligible::NoAdvertisement => advertise(pool),
         Ineligible::NotSelected | Ineligible::NoSuchInterface | Ineligible::SharedAddress => {
-            "kubectl get l2advertisements --all-namespaces -o yaml".to_owned()
+            match pool.starts_with(CILIUM_PREFIX) {
+                true => "kubectl get ciliuml2announcementpolicies -o yaml".to_owned(),
+                false => "kubectl get l2advertisements --all-namespaces -o yaml".to_owned(),
+            }
         }
         Ineligible::InterfaceExcluded => {
-            "kubectl get configmap metallb-excludel2 -n metallb-system -o yaml".to_owned()
+            "kubectl get configmaps -A --field-selector metadata.name=metallb-excludel2 -o yaml"
+                .to_owned()
         }
         Ineligible::NetworkUnavailable => format!("kubectl describe node {names}"),
         Ineligible::NoSession => {
-            "kubectl get pods --all-namespaces -o wide | grep herald".to_owned()
+            "kubectl get pods -A -o wide -l app.kubernetes.io/name=herald".to_owned()
         }
         Ineligible::AddressOfNode => "kubectl get nodes -o wide".to_owned(),
         _ => return None,
@@ -82,9 +88,15 @@ fn advertise(pool: &str) -> String {
 }
 
 /// What only a client can try: whether it gets through. For its shell, by system.
-pub(super) fn on_client(address: IpAddr, port: u16) -> [String; 2] {
+pub(super) fn on_client(address: IpAddr, port: Option<u16>) -> [String; 2] {
+    let Some(port) = port else {
+        return [
+            format!("ping -c 1 {address}    # Linux, macOS"),
+            format!("ping {address}    # Windows"),
+        ];
+    };
     [
-        format!("nc -vz {address} {port}    # Linux, macOS"),
+        format!("nc -nvz {address} {port}    # Linux, macOS"),
         format!("Test-NetConnection {address} -Port {port}    # Windows, in PowerShell"),
     ]
 }
@@ -108,7 +120,41 @@ pub(super) fn type_of(service: &NameParts) -> String {
     )
 }
 
+/// What the NetworkPolicies of a Service's namespace allow.
+pub(super) fn policies(service: &NameParts) -> String {
+    format!("kubectl describe networkpolicies -n {}", service.namespace)
+}
+
 /// Opens a Service for changes.
 pub(super) fn edit(service: &NameParts) -> String {
     format!("kubectl edit service {} -n {}", service.name, service.namespace)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    /// The end-to-end test `cluster_diagnose` pastes each line of the file.
+    #[test]
+    fn the_lines_are_those_that_are_pasted() {
+        let service: crate::observed::ServiceName = "default/web".parse().unwrap();
+        let mut lines: BTreeSet<_> =
+            RefusalReason::ALL.iter().map(|it| for_refusal(*it, &service)).collect();
+        for pool in ["lan".to_owned(), format!("{CILIUM_PREFIX}lan")] {
+            lines.extend(
+                Ineligible::ALL.iter().filter_map(|it| for_nodes(*it, &["n1", "n2"], &pool)),
+            );
+        }
+        lines.insert(pods(&service, &[("app".into(), "web".into())].into()));
+        lines.extend([labels, type_of, edit, policies].map(|line| line(&service)));
+        lines.insert(KUBE_PROXY.to_owned());
+        let text: String = lines.into_iter().map(|line| line + "\n").collect();
+        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/src/diagnose/lines.txt");
+        if std::env::var_os("HERALD_WRITE_GOLDEN").is_some() {
+            std::fs::write(file, &text).unwrap();
+        }
+        assert_eq!(std::fs::read_to_string(file).unwrap(), text);
+    }
 }

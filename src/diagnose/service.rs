@@ -1,13 +1,13 @@
 //! The questions about one Service, in the order in which a client's first packet meets them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use herald_announcer::PathFault;
 use herald_ebpf::Protocol;
 
-use super::backend::causes_behind;
-use super::{Cause, Diagnosis, Evidence, paste};
+use super::backend::{self, causes_behind};
+use super::{Cause, ClientSees, Diagnosis, Evidence, cluster, paste, way, words};
 use crate::desired::{Ineligible, Uncertain};
 use crate::label::Named;
 use crate::observed::{self, ServiceName};
@@ -26,17 +26,31 @@ pub fn diagnose(evidence: &Evidence<'_>) -> Diagnosis {
         service: service.name.clone(),
         addresses: vips.iter().map(|vip| vip.address).collect(),
         causes: Vec::new(),
+        answered: Vec::new(),
+        untried: Vec::new(),
         checked: Vec::new(),
         notes: circumstances(report),
         on_client: Vec::new(),
     };
-    diagnosis.notes.extend(who_may_ask(service));
-    diagnosis.causes.extend(why_no_address(evidence, &vips));
+    diagnosis.notes.extend(cluster::problems(evidence));
+    diagnosis.notes.extend((!service.source_ranges.is_empty()).then(|| way::who_may_ask(service)));
+    if service.is_local {
+        diagnosis
+            .notes
+            .push("only pods on the holder get traffic (externalTrafficPolicy: Local)".to_owned());
+    }
     // Then it knows only who held them last, and who was answered.
-    let is_cut_off = report.election.deadline_ms.is_none();
+    if report.election.deadline_ms.is_none() && service.is_served {
+        diagnosis.causes.extend(this_node(report));
+        let unknown = report.election.unknown().unwrap_or_else(|| "unknown".to_owned());
+        diagnosis
+            .notes
+            .push(format!("holder and answers are {unknown}; another node may know them"));
+        return diagnosis;
+    }
+    diagnosis.causes.extend(why_no_address(evidence, &vips));
     for vip in &vips {
         match &vip.holder {
-            Some(_) if is_cut_off => diagnosis.causes.extend(this_node(report)),
             None => diagnosis.causes.extend(why_no_holder(report, vip)),
             Some(holder) => held(evidence, vip, holder, &mut diagnosis),
         }
@@ -44,25 +58,53 @@ pub fn diagnose(evidence: &Evidence<'_>) -> Diagnosis {
     for vip in &vips {
         causes_behind(evidence, vip, &mut diagnosis);
     }
-    diagnosis.causes.dedup();
-    let port = service.ports.iter().find(|port| port.protocol == Some(observed::Protocol::Tcp));
-    if let Some(port) = port.filter(|_| diagnosis.causes.is_empty()) {
-        let lines = vips.iter().flat_map(|vip| paste::on_client(vip.address, port.port));
+    if diagnosis.causes.is_empty() {
+        vips.iter().for_each(|vip| way::follow(evidence, vip, &mut diagnosis));
+    }
+    vips.iter().for_each(|vip| backend::tried(evidence, vip, &mut diagnosis));
+    if diagnosis.causes.is_empty() {
+        diagnosis.causes.extend(at_client(evidence));
+        way::names(evidence, &mut diagnosis);
+    }
+    // The same for another address or port.
+    let mut told = BTreeSet::new();
+    diagnosis.causes.retain(|cause| told.insert(cause.reason.clone()));
+    if diagnosis.causes.is_empty() {
+        let port = service.ports.iter().find(|port| port.protocol == Some(observed::Protocol::Tcp));
+        let lines =
+            vips.iter().flat_map(|vip| paste::on_client(vip.address, port.map(|it| it.port)));
         diagnosis.on_client.extend(lines);
     }
     diagnosis
 }
 
-/// Which clients the Service lets through, if not all.
-fn who_may_ask(service: &ServiceDetails) -> Option<String> {
-    let networks = service.source_ranges.join(", ");
-    (!networks.is_empty())
-        .then(|| format!("only clients in {networks} are let through (loadBalancerSourceRanges)"))
+/// What keeps the client away of which somebody has told.
+fn at_client(evidence: &Evidence<'_>) -> Option<Cause> {
+    let service = evidence.service;
+    Some(match (evidence.client_sees, evidence.client) {
+        (Some(ClientSees::NoRoute), _) => {
+            Cause::new(DiagnosisReason::ClientHasNoRoute, "the client has no route to the address")
+        }
+        (Some(ClientSees::Incomplete), _) => Cause::new(
+            DiagnosisReason::ClientGetsNoAnswer,
+            "the client got no answer when it asked for the address",
+        ),
+        (_, Some((client, _))) if !way::is_allowed(service, client) => {
+            let seen = format!("{}, and not {client}", way::who_may_ask(service));
+            let name = service.name.parse::<ServiceName>().unwrap_or_default();
+            Cause::new(DiagnosisReason::SourceNotAllowed, seen).paste(paste::edit(&name))
+        }
+        _ => return None,
+    })
 }
 
 /// The endpoints of the Service to which a connection should be tried: so many on each VIP at most, of all nodes
-/// in turn.
-pub fn endpoints_to_try(report: &Report, service: &ServiceDetails, most: usize) -> Vec<SocketAddr> {
+/// in turn, each with what to say to it.
+pub fn endpoints_to_try(
+    report: &Report,
+    service: &ServiceDetails,
+    most: usize,
+) -> Vec<(SocketAddr, Option<Vec<u8>>)> {
     let mut found = Vec::new();
     for vip in report.vips.iter().filter(|vip| is_of(vip, &service.name)) {
         let of_service = |address: IpAddr| service.endpoints.iter().any(|it| it.address == address);
@@ -71,7 +113,10 @@ pub fn endpoints_to_try(report: &Report, service: &ServiceDetails, most: usize) 
         let mut turns = Vec::new();
         for backend in tcp.filter(|it| of_service(it.address)) {
             let before = on_node.entry(&backend.node).or_default();
-            turns.push((*before, SocketAddr::new(backend.address, backend.port)));
+            let mut ports =
+                service.ports.iter().filter(|it| it.protocol == Some(observed::Protocol::Tcp));
+            let words = ports.find(|it| it.port == backend.service_port).and_then(words);
+            turns.push((*before, (SocketAddr::new(backend.address, backend.port), words)));
             *before += 1;
         }
         turns.sort_unstable();
@@ -115,7 +160,10 @@ fn why_no_address(evidence: &Evidence<'_>, vips: &[&Vip]) -> Vec<Cause> {
     if let Some(reason) = reported.and_then(|it| it.reason.as_ref()) {
         let message = reported.and_then(|it| it.message.clone()).unwrap_or_default();
         let command = reason.known().map(|reason| paste::for_refusal(reason, &name));
-        return vec![Cause::new(reason, message).paste(command)];
+        let is_about_pools = command.as_deref() == Some(paste::POOLS);
+        let mut causes = if is_about_pools { cluster::missing_pools(evidence) } else { Vec::new() };
+        causes.push(Cause::new(reason, message).paste(command));
+        return causes;
     }
     if !vips.is_empty() {
         return Vec::new();
@@ -229,8 +277,8 @@ fn held(evidence: &Evidence<'_>, vip: &Vip, holder: &str, diagnosis: &mut Diagno
     if *holder == evidence.report.node {
         diagnosis.causes.extend(data_plane(evidence.report));
     }
-    if let Some(seen) = evidence.client_sees.filter(|_| !holder_macs.is_empty()) {
-        if holder_macs.iter().any(|mac| mac.eq_ignore_ascii_case(seen)) {
+    if let Some(ClientSees::Mac(seen)) = evidence.client_sees.filter(|_| !holder_macs.is_empty()) {
+        if holder_macs.iter().any(|mac| mac.eq_ignore_ascii_case(&seen.to_string())) {
             diagnosis
                 .checked
                 .push(format!("the client has {address} at {seen}, which is {holder}"));
@@ -246,7 +294,7 @@ fn held(evidence: &Evidence<'_>, vip: &Vip, holder: &str, diagnosis: &mut Diagno
     if evidence.kernel_answers_for_ipvs && is_off && *holder != evidence.report.node {
         let node = &evidence.report.node;
         let evidence = format!("{node} answers for {address} too, which {holder} holds");
-        let command = "kubectl edit configmap kube-proxy -n kube-system".to_owned();
+        let command = paste::KUBE_PROXY.to_owned();
         let cause = Cause::new(DiagnosisReason::StrictArpMissing, evidence).paste(command);
         diagnosis.causes.push(cause);
     }

@@ -1,4 +1,7 @@
+use std::collections::BTreeMap;
+
 use herald_announcer::PathFault;
+use herald_announcer::exchange::Outcome;
 
 use super::*;
 use crate::allocator::RefusalReason;
@@ -7,7 +10,8 @@ use crate::observed;
 use crate::problem::{Level, Problem, Reason};
 use crate::status::fixture::{backend, healthy, lease, service, troubled, vip};
 use crate::status::{
-    self, EndpointDetails, Ineligible, KernelRefusal, PathTest, PortDetails, Refusal,
+    self, EndpointDetails, Ineligible, KernelRefusal, PathTest, PortDetails, Refusal, Report,
+    ServiceDetails,
 };
 
 fn echo() -> ServiceDetails {
@@ -20,16 +24,33 @@ fn echo() -> ServiceDetails {
         ports: vec![port("8080")],
         endpoints: vec![EndpointDetails { address: [10, 244, 1, 2].into(), ports: vec![80] }],
         source_ranges: vec![],
+        is_local: false,
     }
 }
 
 fn port(target: &str) -> PortDetails {
-    PortDetails { port: 80, target: target.into(), protocol: Some(observed::Protocol::Tcp) }
+    PortDetails {
+        port: 80,
+        target: target.into(),
+        protocol: Some(observed::Protocol::Tcp),
+        application: Some("http".into()),
+    }
 }
 
 fn evidence<'a>(report: &'a Report, service: &'a ServiceDetails) -> Evidence<'a> {
     let (vip, tried, client_sees) = (None, &[][..], None);
-    Evidence { report, service, vip, tried, client_sees, kernel_answers_for_ipvs: false }
+    let (ways, cluster) = (Box::leak(Box::default()), Box::leak(Box::default()));
+    Evidence {
+        report,
+        service,
+        vip,
+        tried,
+        ways,
+        cluster,
+        client: None,
+        client_sees,
+        kernel_answers_for_ipvs: false,
+    }
 }
 
 fn reasons(evidence: &Evidence<'_>) -> Vec<String> {
@@ -49,24 +70,41 @@ fn held() -> status::Vip {
 }
 
 #[test]
-fn says_what_was_checked_when_nothing_is_wrong() {
-    let report = report(held());
-    let tried = [("10.244.1.2:8080".parse().unwrap(), Connected::Accepted)];
-    let client_sees = Some("02:00:00:00:01:02");
-    let service = echo();
-    let evidence = Evidence { tried: &tried, client_sees, ..evidence(&report, &service) };
+fn no_problem_is_said_only_if_every_request_of_the_test_client_was_answered() {
+    let (report, service) = (report(held()), echo());
+    let first_line = |way: Result<Way, String>| {
+        let ways = BTreeMap::from([(held().address, way)]);
+        let text = text(&diagnose(&Evidence { ways: &ways, ..evidence(&report, &service) }));
+        text.lines().next().unwrap().to_owned()
+    };
+    let way = |resolved: &[&str], outcome| {
+        let attempts = [Outcome::Answered, outcome].map(|it| (it, vec!["n1".to_owned()]));
+        Ok(Way {
+            from: [192, 168, 1, 250].into(),
+            resolved: resolved.iter().map(ToString::to_string).collect(),
+            ports: [((observed::Protocol::Tcp, 80), attempts.to_vec())].into(),
+            names: BTreeMap::new(),
+        })
+    };
     assert_eq!(
-        text(&diagnose(&evidence)),
-        "default/echo: no problem can be seen from here\n\
-         \nChecked:\n  \
-           n2 holds 192.168.1.240; it answers n2 and n3\n  \
-           the client has 192.168.1.240 at 02:00:00:00:01:02, which is n2\n  \
-           1 of 1 endpoints get the traffic of 192.168.1.240\n  \
-           a program accepts connections at 10.244.1.2:8080\n\
-         \nWhether a client gets through, only the client can try:\n  \
-           nc -vz 192.168.1.240 80    # Linux, macOS\n  \
-           Test-NetConnection 192.168.1.240 -Port 80    # Windows, in PowerShell\n"
+        first_line(way(&["n2"], Outcome::Answered)),
+        "default/echo: no problem: a test client got answers at TCP 192.168.1.240:80"
     );
+    for (way, said) in [
+        (Err("no address".to_owned()), "not shown to work: 192.168.1.240: no address"),
+        (way(&[], Outcome::Answered), "(not_answered)"),
+        (way(&["n1", "n2"], Outcome::Answered), "(address_in_use)"),
+        (way(&["02:00:00:00:00:09"], Outcome::Answered), "(address_in_use)"),
+        (way(&["n2"], Outcome::Accepted), "whether its program answers is not known"),
+        (way(&["n2"], Outcome::Hanging), "(program_hangs)"),
+        (way(&["n2"], Outcome::Misaddressed), "(replies_not_restored)"),
+        (way(&["n2"], Outcome::Refused), "(target_port_closed)"),
+        (way(&["n2"], Outcome::Rejected), "(pod_rejects)"),
+        (way(&["n2"], Outcome::Silent), "(clients_kept_out)"),
+    ] {
+        let line = first_line(way);
+        assert!(line.ends_with(said) && !line.contains("no problem"), "{line}");
+    }
 }
 
 #[test]
@@ -77,9 +115,7 @@ fn a_cause_has_its_evidence_its_meaning_and_a_line_to_paste() {
         status::Vip { holder: None, ineligible: vec![excluded("n1"), excluded("n2")], ..held() };
     assert_eq!(
         text(&diagnose(&evidence(&report(vip), &echo()))),
-        "default/echo: 1 problem\n\
-         \n  \
-           n1, n2 cannot hold 192.168.1.240 (node_excluded_by_label)\n      \
+        "default/echo: n1, n2 cannot hold 192.168.1.240 (node_excluded_by_label)\n      \
                The node has the label node.kubernetes.io/exclude-from-external-load-balancers.\n   \
             -> Remove the label if this node should hold VIPs.\n      \
                kubectl label node n1 n2 node.kubernetes.io/exclude-from-external-load-balancers-\n\
@@ -164,9 +200,12 @@ fn endpoints_that_do_not_answer_are_causes() {
         let tried = [("10.244.1.2:8080".parse().unwrap(), result)];
         reasons(&Evidence { tried: &tried, ..evidence(&report, &echo()) })
     };
-    assert_eq!(of(Connected::Refused), ["target_port_closed"]);
-    assert_eq!(of(Connected::Silent), ["pod_silent"]);
-    assert_eq!(endpoints_to_try(&report, &echo(), 4), ["10.244.1.2:8080".parse().unwrap()]);
+    assert_eq!(of(Outcome::Refused), ["target_port_closed"]);
+    assert_eq!(of(Outcome::Silent), ["pod_silent"]);
+    assert_eq!(
+        endpoints_to_try(&report, &echo(), 4),
+        [("10.244.1.2:8080".parse().unwrap(), words(&port("8080")))]
+    );
 }
 
 #[test]
@@ -183,7 +222,7 @@ fn endpoints_of_all_nodes_are_tried() {
     let report = report(status::Vip { backends, ..held() });
     let tried = |most| endpoints_to_try(&report, &service, most);
     assert_eq!(tried(64).len(), 5);
-    let few: Vec<_> = tried(3).iter().map(|it| it.ip().to_string()).collect();
+    let few: Vec<_> = tried(3).iter().map(|it| it.0.ip().to_string()).collect();
     assert_eq!(few, ["10.244.1.1", "10.244.1.4", "10.244.1.5"]);
 }
 
@@ -236,7 +275,7 @@ fn the_line_for_an_advertisement_names_the_kind_of_the_pool() {
 #[test]
 fn another_machine_may_answer_the_client() {
     let mut report = report(held());
-    let client_sees = Some("02:00:00:00:01:03");
+    let client_sees = "02:00:00:00:01:03".parse().ok();
     let service = echo();
     let asked = Evidence { client_sees, ..evidence(&report, &service) };
     assert_eq!(reasons(&asked), ["client_has_old_mac"]);
@@ -273,5 +312,8 @@ fn a_silent_node_says_so_first() {
     let troubled = troubled();
     let moved = ServiceDetails { name: "default/moved".into(), ..echo() };
     let found = reasons(&evidence(&troubled, &moved));
-    assert_eq!(found, ["pool_not_for_service", "no_session", "not_in_subnet", "not_ready"]);
+    assert_eq!(
+        found,
+        ["bad_address", "pool_not_for_service", "no_session", "not_in_subnet", "not_ready"]
+    );
 }

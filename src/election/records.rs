@@ -3,20 +3,45 @@
 //!
 //! - `assignment/<namespace>/<name>`: the Service's assignment as JSON.
 //! - `announced/<address>`: the VIP was announced since it was assigned; the value is the node that
-//!   announced it first.
+//!   announced it first, or the names of the VIP as a JSON list: a claim in a Lease has room for one record.
+//! - `names`: the same list for Services at the nodes' own addresses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use herald_leader_election::ClaimKey;
+
 use crate::allocator::Assignment;
+use crate::names::Kept;
 use crate::observed::ServiceName;
 
+const NAMES: &str = "names";
 const PREFIX: &str = "assignment/";
 const ANNOUNCED: &str = "announced/";
 
 /// The key of the record that says that a VIP was announced.
 pub fn announced_key(vip: IpAddr) -> String {
     format!("{ANNOUNCED}{vip}")
+}
+
+/// The key of the record with the names that go with a claim.
+pub fn names_key(claim: ClaimKey) -> String {
+    match claim {
+        ClaimKey::Vip(vip) => announced_key(vip),
+        ClaimKey::Allocator => NAMES.to_owned(),
+    }
+}
+
+/// All names in the records, each with its VIP.
+pub fn names(records: &BTreeMap<String, Vec<u8>>) -> Vec<(Option<IpAddr>, Kept)> {
+    let lists = records.iter().filter(|(_, value)| value.starts_with(b"["));
+    let lists = lists.filter_map(|(key, value)| {
+        let vip =
+            if key == NAMES { None } else { Some(key.strip_prefix(ANNOUNCED)?.parse().ok()?) };
+        let list: Vec<Kept> = serde_json::from_slice(value).ok()?;
+        Some(list.into_iter().map(move |kept| (vip, kept)))
+    });
+    lists.flatten().collect()
 }
 
 /// The VIPs that were announced since they were assigned.

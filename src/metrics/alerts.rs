@@ -18,8 +18,8 @@ const EXPORTED: [&str; 4] = [
 ];
 
 /// The words of PromQL that they use, and the label that Prometheus adds.
-const LANGUAGE: [&str; 10] =
-    ["max", "min", "sum", "count", "rate", "vector", "by", "and", "or", "instance"];
+const LANGUAGE: [&str; 12] =
+    ["max", "min", "sum", "count", "rate", "vector", "by", "and", "or", "unless", "on", "instance"];
 
 /// The labels of each metric.
 fn metrics() -> BTreeMap<&'static str, BTreeSet<&'static str>> {

@@ -84,7 +84,11 @@ fn itself(report: &Report) -> Vec<Metric> {
 fn election(election: &Election) -> Vec<Metric> {
     let backend = || vec![("backend", election.backend.to_string())];
     let left = election.deadline_ms.map_or(0.0, |ms| float(ms) / 1000.0);
-    let sessions = election.sessions.iter().map(|session| {
+    let known = election.sessions.iter().filter(|_| election.unknown_since.is_none());
+    let since = election.unknown_since.as_deref().and_then(|it| humantime::parse_rfc3339(it).ok());
+    let since =
+        since.and_then(|it| it.duration_since(std::time::UNIX_EPOCH).ok()).unwrap_or_default();
+    let sessions = known.map(|session| {
         sample(vec![("node", session.node.clone())], truth(session.state == SessionState::Open))
     });
     vec![
@@ -97,6 +101,16 @@ fn election(election: &Election) -> Vec<Metric> {
             "herald_election_term",
             "The election's own term; not that of any claim.",
             vec![sample(backend(), float(election.term))],
+        ),
+        gauge(
+            "herald_unknown_since_timestamp_seconds",
+            "Since when this node has no session, and tells nothing of holders, answers and sessions; else 0.",
+            vec![sample(vec![], since.as_secs_f64())],
+        ),
+        gauge(
+            "herald_state_not_writable",
+            "Whether the disk with raft's log is full or read-only.",
+            vec![sample(vec![], truth(election.disk_fault.is_some()))],
         ),
         gauge("herald_session_open", "Whether a node has a session.", sessions.collect()),
     ]

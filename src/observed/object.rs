@@ -23,6 +23,10 @@ pub enum Kind {
     ConfigMap,
     /// DaemonSet: only those of other load balancers are read.
     DaemonSet,
+    /// Of these three only host names and addresses are read.
+    Ingress,
+    Gateway,
+    HttpRoute,
 }
 
 impl Kind {
@@ -38,6 +42,9 @@ impl Kind {
         Self::CiliumPolicy,
         Self::ConfigMap,
         Self::DaemonSet,
+        Self::Ingress,
+        Self::Gateway,
+        Self::HttpRoute,
     ];
 
     /// The name in manifests.
@@ -53,6 +60,9 @@ impl Kind {
             Self::CiliumPolicy => "CiliumL2AnnouncementPolicy",
             Self::ConfigMap => "ConfigMap",
             Self::DaemonSet => "DaemonSet",
+            Self::Ingress => "Ingress",
+            Self::Gateway => "Gateway",
+            Self::HttpRoute => "HTTPRoute",
         }
     }
 
@@ -65,6 +75,10 @@ impl Kind {
             Self::CiliumPool => &["cilium.io/v2", "cilium.io/v2alpha1"],
             Self::CiliumPolicy => &["cilium.io/v2alpha1"],
             Self::DaemonSet => &["apps/v1"],
+            Self::Ingress => &["networking.k8s.io/v1"],
+            Self::Gateway | Self::HttpRoute => {
+                &["gateway.networking.k8s.io/v1", "gateway.networking.k8s.io/v1beta1"]
+            }
         }
     }
 
@@ -81,6 +95,9 @@ impl Kind {
             Self::CiliumPolicy => "ciliuml2announcementpolicies",
             Self::ConfigMap => "configmaps",
             Self::DaemonSet => "daemonsets",
+            Self::Ingress => "ingresses",
+            Self::Gateway => "gateways",
+            Self::HttpRoute => "httproutes",
         }
     }
 
@@ -99,7 +116,12 @@ impl Kind {
 
     /// Whether Herald works without the right to read it, which older manifests do not give.
     pub const fn is_optional(self) -> bool {
-        matches!(self, Self::ConfigMap | Self::DaemonSet)
+        matches!(self, Self::ConfigMap | Self::DaemonSet) || self.is_route()
+    }
+
+    /// Whether it is read for names alone.
+    pub const fn is_route(self) -> bool {
+        matches!(self, Self::Ingress | Self::Gateway | Self::HttpRoute)
     }
 
     /// Whether it configures Herald, and does not describe the cluster.
@@ -254,7 +276,7 @@ mod tests {
             ("IPAddressPool metallb-system/first", true),
             ("CiliumL2AnnouncementPolicy p", true),
             ("Service", true),
-            ("Ingress default/web", false),
+            ("Secret default/web", false),
             ("Nodes", false),
         ] {
             let subject = Subject::from(text);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
 
+use super::names::Naming;
 use super::range::IpFamily;
 use super::service_name::ServiceName;
 
@@ -21,6 +22,9 @@ pub struct Service {
     pub class: Option<String>,
     /// The ports it listens on.
     pub ports: Vec<ServicePort>,
+    /// `None` for most Services.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub naming: Option<Box<Naming>>,
     /// One or two distinct families, the preferred one first.
     pub ip_families: Vec<IpFamily>,
     /// Whether it needs one or two address families.

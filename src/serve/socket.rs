@@ -14,7 +14,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use crate::status::{Recent, Report, ServiceDetails};
+use crate::status::{NetworkDetails, Recent, Report, ServiceDetails};
 
 /// A request to a speaker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +30,8 @@ pub enum Ask {
         /// Only samples with a higher number than this.
         after: u64,
     },
+    /// Send what a test client needs to know, [`NetworkDetails`].
+    Network,
     /// Send what the cluster says about the Services of this name, [`ServiceDetails`].
     Service {
         /// `namespace/name`, or the name alone.
@@ -97,6 +99,8 @@ pub enum Reply {
     Flows(Arc<Recent>),
     /// To [`Ask::Service`].
     Services(Vec<ServiceDetails>),
+    /// To [`Ask::Network`].
+    Network(NetworkDetails),
     /// To all other requests.
     Answer(Answer),
 }

@@ -480,6 +480,9 @@ fn insert(observed: &mut Observed, key: &ObjectKey, object: &Object) {
         Object::Namespace { name, labels } => {
             observed.namespaces.insert(name.clone(), labels.clone());
         }
+        Object::Route(route) => {
+            observed.routes.insert(key.clone(), (**route).clone());
+        }
         Object::Exclusions(exclusions) => {
             observed.exclusions.0.extend(exclusions.0.iter().cloned());
         }

@@ -122,6 +122,14 @@ impl Reading {
                     known.api_versions().join(" or ")
                 ),
             ),
+            (None, _) if let Some(meant) = misspelt(api_version, kind) => (
+                Level::Warning,
+                format!(
+                    "kind {}: expected {}; the object has no effect",
+                    quoted(kind),
+                    meant.name()
+                ),
+            ),
             _ => (
                 Level::Notice,
                 format!(
@@ -309,6 +317,11 @@ impl ObjectReader<'_> {
                 let typed = convert::exclusions(&map, &mut self.findings);
                 (map.metadata, Some(Object::Exclusions(typed)))
             }
+            Kind::Ingress | Kind::Gateway | Kind::HttpRoute => {
+                let meta = self.part_or_default::<ObjectMeta>("metadata")?;
+                let route = convert::route(self.kind, &meta, &self.tree.to_json());
+                (meta, route.map(|route| Object::Route(route.into())))
+            }
             Kind::Node => {
                 let node = self.whole::<core::Node>()?;
                 let typed = convert::node(&node, &mut self.findings);
@@ -386,6 +399,13 @@ impl Kind {
     }
 }
 
+/// The kind of this API that differs by capitals and one letter at most.
+fn misspelt(api_version: &str, kind: &str) -> Option<Kind> {
+    let is_near =
+        |it: &Kind| strsim::osa_distance(&it.name().to_lowercase(), &kind.to_lowercase()) <= 1;
+    Kind::ALL.iter().copied().filter(|it| it.api_versions().contains(&api_version)).find(is_near)
+}
+
 /// Whether it is the one ConfigMap that is read wherever it is.
 fn is_exclusions(tree: &Tree) -> bool {
     name(tree) == Some(Exclusions::CONFIG_MAP)
@@ -414,4 +434,16 @@ fn subject(tree: &Tree, kind: &str) -> Subject {
     let meta = tree.field("metadata");
     let part = |field| meta.and_then(|meta| meta.field(field)).and_then(Tree::text);
     Subject::new(kind, part("namespace"), part("name"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_kind_that_is_nearly_known_is_taken_for_a_mistake() {
+        assert_eq!(misspelt("metallb.io/v1beta1", "IpAddressPools"), Some(Kind::IpAddressPool));
+        assert_eq!(misspelt("metallb.io/v1beta1", "BGPAdvertisement"), None);
+        assert_eq!(misspelt("example.org/v1", "Services"), None);
+    }
 }

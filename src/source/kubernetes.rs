@@ -7,6 +7,7 @@
 mod kinds;
 pub(crate) mod outage;
 pub mod saved;
+mod silence;
 mod watched;
 mod watches;
 
@@ -42,13 +43,14 @@ const NO_ANSWER: &str = "it has not answered yet";
 /// An API server that works lists everything in this time, or the saved state is used until it has.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 
-const BUILT_IN: [Kind; 6] = [
+const BUILT_IN: [Kind; 7] = [
     Kind::Service,
     Kind::EndpointSlice,
     Kind::Node,
     Kind::Namespace,
     Kind::ConfigMap,
     Kind::DaemonSet,
+    Kind::Ingress,
 ];
 
 /// What is watched.
@@ -86,6 +88,7 @@ pub async fn watch(
     let Config { pool_namespaces, options, saved } = config;
     let (messages, inbox) = mpsc::channel(BACKLOG);
     let state = WatchState::new(options);
+    tokio::spawn(silence::watch(client.clone(), messages.clone()));
     let mut watches = Watches::new(client, pool_namespaces, messages);
     for kind in BUILT_IN {
         watches.start(kind, kinds::built_in(kind)).await;
@@ -218,7 +221,8 @@ impl Collector {
     /// A snapshot, if there is a new one, and since when the API server has not answered.
     fn take(&mut self, had_snapshot: bool, now: BootTime) -> Option<Snapshot> {
         let outage = self.state.outage().map(str::to_owned);
-        self.outage_since = outage.is_some().then(|| self.outage_since.unwrap_or(now));
+        self.outage_since =
+            outage.is_some().then(|| self.outage_since.or(self.state.silent_since).unwrap_or(now));
         let mut snapshot = self.state.take(had_snapshot)?;
         self.over_time.judge(&mut snapshot.observed, now);
         snapshot.outdated = self.outage_since.zip(outage).map(|(at, cause)| Outdated {

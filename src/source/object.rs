@@ -33,6 +33,7 @@ pub enum Object {
         labels: BTreeMap<String, String>,
     },
     Exclusions(Exclusions),
+    Route(Box<crate::observed::Route>),
     OtherBalancer(Box<OtherBalancer>),
     /// What it does for Services, and to which of them it gives addresses.
     Cilium(Box<OtherBalancer>, CiliumIpam),

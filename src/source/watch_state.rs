@@ -6,6 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use herald_leader_election::BootTime;
+
 use super::CILIUM_NAMESPACE;
 use super::assemble::{ApiObject, Assembler, FileState, Options, Snapshot};
 use super::object::Kind;
@@ -24,6 +26,8 @@ pub struct Scope {
 /// An event of a watch.
 #[derive(Clone, Debug)]
 pub enum Message {
+    /// The API server has answered nothing since then; or it answers again.
+    Silent(Option<BootTime>),
     /// The kind is installed, so this list will come.
     Expected(Scope),
     /// The kind is not installed any more. All its objects are gone.
@@ -52,6 +56,8 @@ pub struct WatchState {
     assembler: Assembler,
     scopes: BTreeMap<Scope, State>,
     kinds_known: bool,
+    /// See [`Message::Silent`].
+    pub silent_since: Option<BootTime>,
     changes: BTreeMap<String, Option<FileState>>,
     has_changed: bool,
     /// Exclusions of a saved state, until the ConfigMap can be read.
@@ -112,6 +118,7 @@ impl WatchState {
                     self.has_changed = true;
                 }
             }
+            Message::Silent(since) => (self.silent_since, self.has_changed) = (since, true),
             Message::ListEnds(scope) => self.list_ends(&scope),
             Message::Forbidden(scope, cause) => {
                 if let Some(state) =
@@ -122,6 +129,10 @@ impl WatchState {
                 self.handle(Message::Failed(scope, cause));
             }
             Message::Failed(scope, cause) => {
+                // No address waits for names.
+                if let Some(state) = self.scopes.get_mut(&scope).filter(|_| scope.kind.is_route()) {
+                    state.is_complete = true;
+                }
                 if let Some(state) = self.scopes.get_mut(&scope) {
                     self.has_changed |= state.failure.as_ref() != Some(&cause);
                     state.failure = Some(cause);
@@ -169,6 +180,9 @@ impl WatchState {
 
     /// What went wrong last, if the API server lets nothing be watched.
     pub fn outage(&self) -> Option<&str> {
+        if self.silent_since.is_some() {
+            return Some("requests get no answer");
+        }
         let mut failures = self.scopes.values().map(|state| state.failure.as_deref());
         let first = failures.next()??;
         failures.all(|failure| failure.is_some()).then_some(first)

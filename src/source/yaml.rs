@@ -42,9 +42,30 @@ pub fn documents(bytes: &[u8]) -> Result<Vec<Tree>, SyntaxError> {
             let message = UserMessageFormatter.format_message(error).into_owned();
             // An error without a position is about the end of the text.
             let position = error.location().map_or_else(|| end_of(text), |found| at(&found));
-            SyntaxError { position, message: plain(&message) }
+            SyntaxError {
+                position,
+                message: plain(&message) + &pasted(text, position).unwrap_or_default(),
+            }
         })?;
     Ok(documents.into_iter().map(Tree::from).collect())
+}
+
+/// What came along when the text was copied from a web page, in the line of an error or the one before.
+fn pasted(text: &str, error: Position) -> Option<String> {
+    let near = (1..)
+        .zip(text.lines())
+        .filter(|(number, _)| *number == error.line || number + 1 == error.line);
+    near.into_iter().find_map(|(number, line)| {
+        if line.starts_with("```") {
+            return Some(format!("; line {number} is a fence of Markdown: delete it"));
+        }
+        let blank =
+            line.chars().find(|it| !it.is_ascii() && (it.is_whitespace() || *it == '\u{200b}'))?;
+        Some(format!(
+            "; line {number} has U+{:04X}, which only looks like a blank",
+            u32::from(blank)
+        ))
+    })
 }
 
 /// The text of a file as Windows PowerShell writes it, which kubectl reads too.
@@ -202,6 +223,17 @@ mod tests {
 
     fn field<'a>(tree: &'a Tree, names: &[&str]) -> &'a Tree {
         names.iter().fold(tree, |tree, name| tree.field(name).unwrap())
+    }
+
+    #[test]
+    fn what_was_pasted_along_is_named() {
+        for (text, cause) in [
+            ("a:\u{a0}1\nb: 2\n", "line 1 has U+00A0"),
+            ("```yaml\na: 1\n```\n", "fence of Markdown"),
+        ] {
+            let message = documents(text.as_bytes()).unwrap_err().message;
+            assert!(message.contains(cause), "{message}");
+        }
     }
 
     #[test]

@@ -9,6 +9,7 @@ mod decision;
 mod knowledge;
 mod last;
 mod link_checks;
+mod names;
 mod node_liveness;
 mod paths;
 mod picture;
@@ -173,7 +174,7 @@ fn anew(known: &Knowledge<'_>, basis: Basis, memory: &mut Memory) -> Last {
         &mut memory.picture,
     );
     paths.add_services(&mut picture);
-    let decision = Decision {
+    let mut decision = Decision {
         wanted: wanted(known.view, &vips, &current).into(),
         releases,
         puts: first_announcements(known, &announced),
@@ -194,7 +195,10 @@ fn anew(known: &Knowledge<'_>, basis: Basis, memory: &mut Memory) -> Last {
         denials,
         allocates: allocating(known).is_some(),
         plan: None,
+        names: Arc::default(),
+        said: Arc::default(),
     };
+    names::add(known, &facts, &mut decision);
     let endpoints = known.observed.endpoints.clone();
     Last { basis, endpoints, facts, decision, planned: None }
 }

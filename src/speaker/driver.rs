@@ -180,7 +180,7 @@ impl Driver {
 
     /// What to wait for now.
     fn next(&mut self, now: BootTime) -> Next {
-        let clean_up_at = self.parts.interfaces.datapath().and_then(|it| it.next_deadline());
+        let clean_up_at = self.parts.interfaces.datapath().and_then(|it| it.next_work());
         let waiting = Waiting {
             is_urgent: self.unfinished.is_urgent,
             is_unconfirmed: self.unfinished.refusal.is_some()

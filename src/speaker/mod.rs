@@ -125,7 +125,8 @@ async fn speak(
         tasks.add_plain("writer", task);
         cluster = Some(reports);
     }
-    let inputs = Inputs::new(links, snapshots, permission, &election, &link.announcer, &hearing);
+    let inputs =
+        Inputs::new(links, snapshots.clone(), permission, &election, &link.announcer, &hearing);
     let me = NodeName::from(node.clone());
     let parts = Parts {
         me: me.clone(),
@@ -145,6 +146,8 @@ async fn speak(
         leases,
     };
     let result = Driver::new(parts, inputs).run(tasks, requests, stop).await;
+    // The only node keeps its marker: after a reboot it answers before its API server does.
+    let client = client.filter(|_| snapshots.borrow().observed.nodes.len() > 1);
     if let (Election::Raft, Some(client), Ok(())) = (config.election.election, client, &result) {
         Note::beside_log(state_dir).remove_with_marker(client, namespace, &me).await;
     }

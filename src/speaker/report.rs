@@ -4,5 +4,6 @@ pub(crate) mod api_reports;
 pub(crate) mod build_status;
 pub(crate) mod details;
 pub(crate) mod flows;
+pub(crate) mod network;
 pub(crate) mod node_events;
 pub(crate) mod old_reports;

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
 
 use crate::observed::Protocol;
@@ -27,6 +28,9 @@ pub struct ServiceDetails {
     /// The networks of its loadBalancerSourceRanges.
     #[serde(default)]
     pub source_ranges: Vec<String>,
+    /// Whether its externalTrafficPolicy is Local.
+    #[serde(default)]
+    pub is_local: bool,
 }
 
 /// A port of a Service.
@@ -39,6 +43,9 @@ pub struct PortDetails {
     /// Its protocol; an older speaker does not say.
     #[serde(default)]
     pub protocol: Option<Protocol>,
+    /// What it speaks, if that is known: `http`, `ssh`.
+    #[serde(default)]
+    pub application: Option<String>,
 }
 
 /// One endpoint of a Service.
@@ -48,4 +55,27 @@ pub struct EndpointDetails {
     pub address: IpAddr,
     /// Ports of the Service that lead to it.
     pub ports: Vec<u16>,
+}
+
+/// What a test client needs to know.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetworkDetails {
+    /// The networks of this node's interfaces.
+    pub subnets: Vec<Subnet>,
+    /// The nodes, by their MACs.
+    pub nodes: BTreeMap<String, String>,
+}
+
+/// One network of this node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Subnet {
+    pub interface: String,
+    pub index: u32,
+    pub mac: String,
+    /// With this node's address.
+    pub network: IpNetwork,
+    /// Addresses that nobody should have: of pools, and given to no Service.
+    pub spare: Vec<IpAddr>,
+    /// The gateway and the other nodes.
+    pub neighbours: Vec<IpAddr>,
 }

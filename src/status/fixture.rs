@@ -60,6 +60,7 @@ pub fn healthy() -> Report {
         flows: Flows { every: 1024, read: 2, ..Flows::default() },
         problems: vec![],
         outdated: None,
+        names: Vec::new(),
     }
 }
 

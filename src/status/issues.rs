@@ -18,6 +18,7 @@ use super::report::{Datapath, Outdated, Problem, Refusal, Report};
 use super::{InterfaceReason, Mode, Service};
 use crate::allocator::RefusalReason;
 use crate::label::Named;
+use crate::names::NameReason;
 use crate::observed::Subject;
 use crate::problem::Level;
 
@@ -93,6 +94,7 @@ pub fn issues(report: &Report) -> Vec<Issue> {
         issues.extend(vips::ineligible(report.vips.iter().filter(|vip| vip.holder.is_some())));
         issues.extend(vips::unused(report.vips.iter().filter(|vip| !is_without_backend(vip))));
     }
+    issues.extend(names(&report.names));
     issues.extend(needed(&report.election));
     issues.extend(report.election.drained.iter().map(|node| {
         let detail = format!("until `herald undrain {node}`");
@@ -149,6 +151,23 @@ fn left(services: &[Service]) -> Vec<Issue> {
 fn uplink(uplink: &super::Uplink) -> Option<Issue> {
     let what = format!("replies that leave by {} do not reach clients", uplink.interface);
     Some(Issue::new(what, NodeReason::RepliesNotRestored, uplink.reason.as_ref()?))
+}
+
+/// The names that cannot be looked up, by cause.
+fn names(names: &[super::Name]) -> Vec<Issue> {
+    let mut found = BTreeMap::<_, Vec<_>>::new();
+    for name in names {
+        let Some(reason) = &name.reason else { continue };
+        found
+            .entry((reason, &name.detail))
+            .or_default()
+            .push(format!("{} of {}", name.wanted, name.object));
+    }
+    let issues = found.into_iter().map(|((reason, detail), names)| {
+        let issue = Issue::new(format!("clients cannot look up {}", some(&names)), reason, detail);
+        issue.expected(*reason == NameReason::NotYet)
+    });
+    issues.collect()
 }
 
 fn outdated(node: &str, outdated: &Outdated) -> Issue {

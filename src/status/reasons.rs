@@ -162,6 +162,7 @@ pub fn all() -> Vec<Group> {
             "vips[].uncertain",
         ),
         group::<Ineligible>("A node cannot hold a VIP", "vips[].ineligible[].reason"),
+        group::<crate::names::NameReason>("A name cannot be looked up", "names[].reason"),
         group::<NodeReason>("A node does not do its part", "herald status"),
         group::<StateReason>("The state of the cluster is old", "outdated.reason"),
         group::<Unusable>(

@@ -40,6 +40,9 @@ pub struct Report {
     pub vips: Vec<Vip>,
     /// All Services that want an address.
     pub services: Vec<Service>,
+    /// The names of the local network that objects ask for.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub names: Vec<super::names::Name>,
     /// All pools, and how full they are.
     #[serde(default)]
     pub pools: Vec<Pool>,

@@ -27,6 +27,11 @@ pub fn text(report: &Report) -> String {
     out.push('\n');
     let vips: Vec<_> = report.vips.iter().map(|vip| row(vip, report)).collect();
     grid(&mut out, ["VIP", "SERVICE", "HOLDER", "TERM", "EXPIRES", "BACKENDS", "POOL"], &vips);
+    let names: Vec<_> = report.names.iter().filter_map(name).collect();
+    if !names.is_empty() {
+        out.push('\n');
+        grid(&mut out, ["NAME", "ADDRESSES", "OF", "NODE", "SERVICES"], &names);
+    }
     for (head, is_expected) in [("ISSUE", false), ("EXPECTED", true)] {
         let of_kind = issues.iter().filter(|issue| issue.is_expected == is_expected);
         let cells = |issue: &Issue| {
@@ -67,6 +72,12 @@ fn row(vip: &Vip, report: &Report) -> [String; 7] {
         used(&vip.backends),
         vip.pool.clone(),
     ]
+}
+
+fn name(name: &super::Name) -> Option<[String; 5]> {
+    let services: Vec<_> = name.services.keys().collect();
+    let (addresses, node) = (super::some(&name.addresses), or_dash(name.node.as_ref()));
+    Some([name.name.clone()?, addresses, name.object.clone(), node, super::some(&services)])
 }
 
 /// How many of how many backends are used, and how they are weighed if not alike.

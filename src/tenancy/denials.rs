@@ -14,6 +14,8 @@ use crate::observed::{Observed, Service, ServiceName};
 /// What the administrator lets Services have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
+    /// Which names of the local network they may have.
+    pub names: crate::names::Policy,
     /// The only externalIPs that are announced.
     pub external_ips: Vec<IpNetwork>,
     /// Where this speaker reaches the API server, if it knows that by address.
@@ -35,6 +37,7 @@ impl Default for Config {
         Self {
             external_ips: Vec::new(),
             api_server: None,
+            names: crate::names::Policy::default(),
             service_share: Percent(25),
             namespace_share: Percent(50),
         }

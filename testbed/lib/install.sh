@@ -24,6 +24,7 @@ if [ "${1:-}" = --check ]; then
     # The programs alone: the packages `dnsmasq` and `dhcpcd5` would start them for this machine.
     command -v dnsmasq >/dev/null || packages+=(dnsmasq-base)
     command -v dhcpcd >/dev/null || packages+=(dhcpcd-base)
+    command -v nc >/dev/null || packages+=(netcat-openbsd)
     # Where rustup is, these are its own.
     command -v cargo-fmt >/dev/null || packages+=(rustfmt-web)
     command -v cargo-clippy >/dev/null || packages+=(rust-web-clippy)

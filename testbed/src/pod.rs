@@ -105,7 +105,7 @@ fn converse(args: &PodArgs, stream: &TcpStream, client: SocketAddr) -> io::Resul
                 writer.write_all(line_of(&checksum(&data)).as_bytes())?;
                 writer.write_all(&data)?;
             }
-            ["GET", _, _] => {
+            ["GET" | "HEAD", _, _] => {
                 // What was not read would end the connection before the page has arrived.
                 while line.trim() != "" {
                     line.clear();

@@ -1,7 +1,7 @@
 //! A 48-bit Ethernet address, its text form, and which addresses are groups.
 
 use std::fmt;
-use std::net::Ipv6Addr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::str::FromStr;
 
 /// A MAC address, in the order it is sent.
@@ -9,6 +9,17 @@ use std::str::FromStr;
 pub struct MacAddr(pub [u8; 6]);
 
 impl MacAddr {
+    /// Where frames for a group of either family go (RFC 1112 6.4).
+    pub const fn of_multicast(group: IpAddr) -> Self {
+        match group {
+            IpAddr::V4(group) => {
+                let [_, second, third, fourth] = group.octets();
+                Self([0x01, 0x00, 0x5e, second & 0x7f, third, fourth])
+            }
+            IpAddr::V6(group) => Self::of_ipv6_multicast(group),
+        }
+    }
+
     /// Everybody on the segment.
     pub const BROADCAST: Self = Self([0xff; 6]);
     /// The address of no machine. In an ARP request it means "unknown".

@@ -23,6 +23,10 @@ pub enum Purpose {
     Accept,
     /// Belongs to one that is open (ACK).
     Carry,
+    /// The same, and its sender has no more to say (FIN, ACK).
+    Close,
+    /// Refuses or ends it (RST).
+    Reset,
 }
 
 /// One segment.
@@ -46,7 +50,7 @@ impl<'a> Tcp<'a> {
     /// Reads a frame. The checksum is not looked at: it may be left to the network card.
     ///
     /// # Errors
-    /// It has no whole segment, or one that refuses or resets a connection.
+    /// It has no whole segment.
     pub fn parse(frame: &'a [u8]) -> Result<Self, ParseReason> {
         let packet = Packet::parse(frame)?;
         let segment = packet.payload;
@@ -60,10 +64,12 @@ impl<'a> Tcp<'a> {
         Ok(Self {
             source: SocketAddr::new(packet.source, word(segment, 0)?),
             destination: SocketAddr::new(packet.destination, word(segment, 2)?),
-            purpose: match byte(segment, 13)? & (SYN | ACK | RST) {
+            purpose: match byte(segment, 13)? & (SYN | ACK | RST | FIN) {
                 SYN => Purpose::Open,
                 flags if flags == SYN | ACK => Purpose::Accept,
                 ACK => Purpose::Carry,
+                flags if flags == FIN | ACK => Purpose::Close,
+                flags if flags & RST != 0 => Purpose::Reset,
                 _ => return Err(ParseReason::NotTcp),
             },
             sequence: u32::from_be_bytes(array(segment, 4)?),
@@ -79,6 +85,8 @@ impl<'a> Tcp<'a> {
             Purpose::Accept => SYN | ACK,
             Purpose::Carry if self.payload.is_empty() => ACK,
             Purpose::Carry => ACK | PSH,
+            Purpose::Close => FIN | ACK,
+            Purpose::Reset => RST | ACK,
         };
         let mut segment = Vec::with_capacity(HEADER_LENGTH + self.payload.len());
         segment.extend_from_slice(&self.source.port().to_be_bytes());
@@ -97,6 +105,7 @@ impl<'a> Tcp<'a> {
     }
 }
 
+const FIN: u8 = 0x01;
 const SYN: u8 = 0x02;
 const RST: u8 = 0x04;
 const PSH: u8 = 0x08;
@@ -131,14 +140,14 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_no_segment_of_a_connection() {
+    fn a_reset_is_one_whatever_other_flags_it_has() {
         let (source, destination) = ("10.0.0.1:1".parse().unwrap(), "10.0.0.2:2".parse().unwrap());
         let (purpose, sequence, acknowledgement) = (Purpose::Carry, 1, 2);
         let segment = Tcp { source, destination, purpose, sequence, acknowledgement, payload: b"" };
         let mut frame = segment.to_frame(MAC, MAC, 2).unwrap();
         let flags = packet::offset(source.ip()) + 13;
         frame[flags] |= RST;
-        assert_eq!(Tcp::parse(&frame), Err(ParseReason::NotTcp));
+        assert_eq!(Tcp::parse(&frame), Ok(Tcp { purpose: Purpose::Reset, ..segment }));
         assert_eq!(Tcp::parse(&frame[..40]), Err(ParseReason::Truncated));
     }
 }

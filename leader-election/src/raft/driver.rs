@@ -114,6 +114,11 @@ impl Driver {
             Action::Send(to, frame) => frames.entry(to).or_default().push(frame),
             Action::Publish(view) => {
                 let (members, timing) = (self.core.members(), Some(self.core.timing()));
+                let count =
+                    |members: &BTreeMap<_, bool>| members.values().filter(|it| **it).count();
+                if count(&members) != count(&self.group.borrow().members) {
+                    tracing::info!(voters = count(&members), "the number of voters changed");
+                }
                 self.group.send_if_modified(|known| {
                     let changed = known.members != members || known.timing != timing;
                     (known.members, known.timing) = (members, timing);

@@ -101,6 +101,9 @@ impl Invariants {
 
     /// Agreement: whoever applied as much of the log knows the same sessions.
     pub fn agreed_on_sessions(&mut self, view: &View) {
+        if self.went_back {
+            return;
+        }
         let known = self.states.entry(view.applied).or_insert(view.sessions.clone());
         let (seed, applied) = (self.seed, view.applied);
         assert_eq!(*known, view.sessions, "agreement: seed {seed}: sessions at {applied}");

@@ -71,6 +71,12 @@ spec:
         {{- if ne .Values.datapath "auto" }}
         - --datapath={{ .Values.datapath }}
         {{- end }}
+        {{- if ne (.Values.names | default "asked") "asked" }}
+        - --names={{ .Values.names }}
+        {{- end }}
+        {{- if ne (.Values.twoNodes | default "gateway") "gateway" }}
+        - --two-nodes={{ .Values.twoNodes }}
+        {{- end }}
         {{- range .Values.interfaces }}
         - --interface={{ . }}
         {{- end }}

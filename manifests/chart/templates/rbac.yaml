@@ -40,6 +40,17 @@ rules:
 - apiGroups: [apps]
   resources: [daemonsets]
   verbs: [get, list, watch]
+# Host names that end with .local, and the addresses to which they lead.
+- apiGroups: [networking.k8s.io]
+  resources: [ingresses]
+  verbs: [list, watch]
+- apiGroups: [gateway.networking.k8s.io]
+  resources: [gateways, httproutes]
+  verbs: [list, watch]
+# `herald diagnose` names the policies of pods that do not answer.
+- apiGroups: [networking.k8s.io]
+  resources: [networkpolicies]
+  verbs: [list]
 # The addresses of Services. The request for a status can write annotations and finalizers as well: in which
 # pool an address is, and that nobody has to clean up after a deleted Service.
 - apiGroups: [""]

@@ -15,6 +15,9 @@ pub(super) struct TenancyArgs {
     /// address there. Addresses that the cluster itself uses are never announced.
     #[arg(long, value_name = "CIDR", value_delimiter = ',')]
     external_ip_range: Vec<IpNetwork>,
+    /// Which names are said by multicast DNS. Every machine in the network can see them.
+    #[arg(long, value_enum, default_value_t, value_name = "WHICH")]
+    names: crate::names::Policy,
     /// The part of each table of the data plane that one Service may fill, in percent. The tables
     /// hold 32768 source ranges, 32767 ports of pods and 16384 VIPs.
     #[arg(long, value_name = "PERCENT", default_value_t = 25, value_parser = percent())]
@@ -33,6 +36,7 @@ impl From<TenancyArgs> for Config {
         Self {
             external_ips: args.external_ip_range,
             api_server: None,
+            names: args.names,
             service_share: Percent(args.service_share),
             namespace_share: Percent(args.namespace_share),
         }

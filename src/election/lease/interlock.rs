@@ -16,7 +16,7 @@
 //!    ttl by a write that names the version it saw, as another speaker by Leases would
 //!    (`herald_leader_election::lease`, 2). When no session is left, it goes on to
 //!    [`MarkerState::Announcing`].
-//! 3. A marker stays until its speaker has ended in good order, or until the next speaker on its
+//! 3. A marker stays until its speaker has ended in good order beside other nodes, or until the next speaker on its
 //!    node replaces it. So raft needs the API server only to start. The marker of a dead raft speaker
 //!    keeps the speakers by Leases silent, because nobody can know that it is dead.
 //! 4. Where one raft speaker announces, all other raft speakers may: no speaker by Leases does.

@@ -22,6 +22,9 @@ pub const CILIUM_PODS: &str = "lbipam.cilium.io/sharing-permit-different-pods";
 /// pool.
 pub const OTHERS: [&str; 2] =
     ["kube-vip.io/loadbalancerIPs", "serviceloadbalancer.kubernetes.io/ipaddress"];
+pub const HOSTNAME: &str = "herald.io/hostname";
+pub const SERVICE_TYPE: &str = "herald.io/service-type";
+pub const EXTERNAL_DNS: &str = "external-dns.alpha.kubernetes.io/hostname";
 
 /// Where it stands; its name and then an older one; what it means.
 pub type Annotation = (Kind, &'static [&'static str], &'static str);
@@ -44,6 +47,17 @@ pub const ALL: &[Annotation] = &[
         Service,
         &[CILIUM_PODS],
         "`true`: Services with the policy Local share there although their pods differ.",
+    ),
+    (
+        Service,
+        &[HOSTNAME],
+        "Names in the local network, with commas: `web` is `web.local`. Empty: none, also with `--names all`.",
+    ),
+    (Service, &[EXTERNAL_DNS], "The same, as far as they end with `.local`."),
+    (
+        Service,
+        &[SERVICE_TYPE],
+        "What network views show, in place of the well-known ports: `_hap._tcp`, or `_hap._tcp:PORT` for another port than the first; with commas. Empty: nothing.",
     ),
     (Service, &[ASSIGNED], "Written by Herald: the addresses that are its own to take away."),
     (

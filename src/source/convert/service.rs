@@ -50,6 +50,7 @@ pub fn service(service: &core::Service, findings: &mut Findings) -> Service {
     if load_balancer {
         requests(&annotations, spec, &mut typed, findings);
         source_ranges(spec, &mut typed, findings);
+        typed.naming = super::names::naming(&service.metadata, spec, &typed.ports, findings);
     }
     finalizers(service, &mut typed);
     status(service, &mut typed);

@@ -1,4 +1,4 @@
-//! Edge: starts and stops the watches of MetalLB's and Cilium's kinds.
+//! Edge: starts and stops the watches of the kinds of MetalLB, Cilium and the Gateway API.
 //!
 //! These kinds exist only while their CustomResourceDefinitions are installed. They are watched in
 //! the version that Herald prefers, of those that the API server serves.
@@ -22,8 +22,14 @@ use crate::source::watch_state::Message;
 /// The time until the next check whether a new definition is in effect.
 const RETRY: Duration = Duration::from_millis(500);
 
-const CUSTOM: [Kind; 4] =
-    [Kind::IpAddressPool, Kind::L2Advertisement, Kind::CiliumPool, Kind::CiliumPolicy];
+const CUSTOM: [Kind; 6] = [
+    Kind::IpAddressPool,
+    Kind::L2Advertisement,
+    Kind::CiliumPool,
+    Kind::CiliumPolicy,
+    Kind::Gateway,
+    Kind::HttpRoute,
+];
 
 /// Starts a watch when a definition is installed, and stops it when the definition is removed. Ends
 /// only if a watch ends, which should not happen; returns its name.
@@ -38,7 +44,10 @@ pub async fn follow(mut watches: Watches) -> String {
     let mut outages = Outages::default();
     let mut interrupted = None;
     loop {
-        let is_waiting = listing.is_none() && installed.iter().any(|it| !watches.is_watched(*it));
+        let unwatched =
+            installed.iter().filter(|it| listing.is_none() && !watches.is_watched(**it));
+        let retry =
+            unwatched.map(|kind: &Kind| if kind.is_route() { RETRY * 20 } else { RETRY }).min();
         tokio::select! {
             event = events.next() => match event
                 .inspect(|event| log_event(&mut outages, "customresourcedefinitions", event))
@@ -69,7 +78,7 @@ pub async fn follow(mut watches: Watches) -> String {
                 Err(error) if error.is_cancelled() => continue,
                 Err(error) => return error.to_string(),
             },
-            () = tokio::time::sleep(RETRY), if is_waiting => {}
+            () = tokio::time::sleep(retry.unwrap_or_default()), if retry.is_some() => {}
         }
         interrupted = None;
         if listing.is_none() {
@@ -91,7 +100,8 @@ async fn update_watches(watches: &mut Watches, installed: &BTreeSet<Kind>) {
                     );
                     watches.start(kind, resource).await;
                 }
-                None => all_known = false,
+                // An old Gateway API may serve no version that is read, and must keep no speaker from starting.
+                None => all_known &= kind.is_route(),
             },
             (false, true) => {
                 tracing::info!(kind = kind.name(), "not installed any more");

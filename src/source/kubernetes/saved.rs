@@ -10,6 +10,7 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -33,6 +34,8 @@ const LAST_LINE: u64 = 1024;
 const QUIET: Duration = Duration::from_secs(1);
 /// The least time between two writes: many nodes run on SD cards.
 const INTERVAL: Duration = Duration::from_secs(60);
+/// The same when Services have other addresses: one that is not saved would not be answered.
+const FOR_ADDRESSES: Duration = Duration::from_secs(10);
 
 reasons! {
     /// Why the state that an earlier speaker saved cannot be used.
@@ -179,11 +182,19 @@ impl<W: Write> Write for Summed<W> {
 
 /// Writes each state soon after it came, but not too often. Ends when the sender is dropped.
 pub async fn keep(place: Place, mut states: watch::Receiver<Option<Arc<Snapshot>>>) {
-    let mut next = now();
+    let (mut last, mut saved) = (None, Vec::new());
     let mut has_failed = false;
     while states.changed().await.is_ok() {
-        sleep_until(next.max(now() + QUIET)).await;
+        let after = |interval| last.map_or(now(), |last| last + interval);
+        sleep_until(after(FOR_ADDRESSES).max(now() + QUIET)).await;
+        while last.is_some()
+            && now() < after(INTERVAL)
+            && states.borrow().as_deref().is_some_and(|it| addresses(it) == saved)
+        {
+            sleep_until(after(INTERVAL).min(now() + FOR_ADDRESSES)).await;
+        }
         let Some(snapshot) = states.borrow_and_update().clone() else { continue };
+        saved = addresses(&snapshot);
         let at = place.clone();
         let written =
             tokio::task::spawn_blocking(move || at.write(&snapshot.observed, wall_clock()));
@@ -200,8 +211,12 @@ pub async fn keep(place: Place, mut states: watch::Receiver<Option<Arc<Snapshot>
             );
         }
         has_failed = failure.is_some();
-        next = now() + INTERVAL;
+        last = Some(now());
     }
+}
+
+fn addresses(snapshot: &Snapshot) -> Vec<IpAddr> {
+    snapshot.observed.services.values().flat_map(|it| &it.reported.addresses).copied().collect()
 }
 
 /// Reads the saved state, and how old it is; logs why it cannot be used.

@@ -35,6 +35,10 @@ pub struct Decision {
     pub announced: Arc<Announced>,
     /// For the announcer: VIPs to probe for, and the MAC addresses of the other speakers.
     pub neighbourhood: Neighbourhood,
+    /// For multicast DNS.
+    pub said: Arc<herald_announcer::mdns::WantedNames>,
+    /// For status: all names that objects ask for.
+    pub names: Arc<Vec<crate::status::Name>>,
     /// For the liveness checks: addresses of nodes without a running speaker, and VIPs of others.
     pub asked: Shared<BTreeMap<IpAddr, Target>>,
     /// The VIPs that this node announces and that no other node gets an answer for.

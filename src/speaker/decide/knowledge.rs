@@ -66,6 +66,8 @@ pub struct Heard {
     pub paths: PathStates,
     /// The addresses that the network's DHCP server has given to Services.
     pub dhcp: Arc<dhcp::Leases>,
+    /// What became of the names that this node says or tests.
+    pub names: Arc<herald_announcer::mdns::NameStates>,
 }
 
 /// What is known for Services at the nodes' own addresses.

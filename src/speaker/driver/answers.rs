@@ -16,6 +16,7 @@ use crate::speaker::report::api_reports::ApiReports;
 use crate::speaker::report::build_status::{self, Material, report};
 use crate::speaker::report::details::details;
 use crate::speaker::report::flows::NameSources;
+use crate::speaker::report::network::network;
 use crate::status::Report;
 use crate::status::wait_reason::{Wait, WaitReason};
 use crate::{desired, dhcp, node_addresses};
@@ -50,6 +51,11 @@ impl Driver {
                 let snapshot = self.inputs.snapshots.borrow();
                 let found = details(&snapshot.observed, &self.parts.allocator, &name);
                 return Reply::Services(found);
+            }
+            Ask::Network => {
+                let latest = self.inputs.latest();
+                let of = |it| network(&latest.snapshot.observed, &latest.view, &latest.links, it);
+                return Reply::Network(self.last.decision.as_ref().map(of).unwrap_or_default());
             }
             Ask::Move { vip, node } => {
                 let node = NodeName::from(node);

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicU64;
 
 use herald_announcer::{
     Announcer, AnnouncerHandle, Answering, DhcpHandle, Links, LivenessHandle, PathHandle,
-    dhcp_client, liveness_prober, path_prober,
+    dhcp_client, liveness_prober, mdns, path_prober,
 };
 use tokio::sync::watch;
 
@@ -18,6 +18,7 @@ pub(crate) struct OnLink {
     pub liveness: LivenessHandle,
     pub paths: PathHandle,
     pub dhcp: DhcpHandle,
+    pub names: mdns::NamesHandle,
 }
 
 impl OnLink {
@@ -45,6 +46,9 @@ impl OnLink {
         tasks.add("DHCP client", task);
         hearing.follow(dhcp.leases(), |heard| &mut heard.dhcp);
 
-        Self { announcer, liveness, paths, dhcp }
+        let (names, task) = mdns::start(links.clone(), Arc::clone(deadline));
+        tasks.add("multicast DNS", task);
+        hearing.follow(names.states(), |heard| &mut heard.names);
+        Self { announcer, liveness, paths, dhcp, names }
     }
 }

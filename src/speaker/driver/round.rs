@@ -248,9 +248,7 @@ impl Driver {
         let refused = self.unfinished.refusal.take();
         let mut is_certain = true;
         if let Some(datapath) = self.parts.interfaces.datapath()
-            && (is_new
-                || refused.is_some()
-                || datapath.next_deadline().is_some_and(|at| at <= now.0))
+            && (is_new || refused.is_some() || datapath.next_work().is_some_and(|at| at <= now.0))
             && let Err(error) = datapath.apply(&decision.picture)
         {
             is_certain = error.is_partial();
@@ -275,6 +273,7 @@ impl Driver {
         if last.is_none_or(|last| last.asked != decision.asked) {
             self.parts.link.liveness.set(BTreeMap::clone(&decision.asked));
         }
+        self.parts.link.names.set(&decision.said);
         self.parts.link.paths.set(decision.tested.clone());
         if self.hears_others() {
             self.parts.interfaces.set_unreached(&decision.unreachable, now);
@@ -336,7 +335,8 @@ impl Driver {
                 .get(key)
                 .is_some_and(|(last, at)| last == put && !schedule::is_resend_due(*at, now));
             if !is_sent {
-                let value = put.value.as_deref().map(String::from_utf8_lossy);
+                let value =
+                    put.value.as_deref().map(|it| format!("{:.200}", String::from_utf8_lossy(it)));
                 tracing::info!(record = key, value = value.as_deref(), "writing a record");
                 self.parts.election.put(key.clone(), put.value.clone(), put.guard);
                 sent.insert(key.clone(), (put.clone(), now));

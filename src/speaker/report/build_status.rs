@@ -86,6 +86,7 @@ pub fn report(material: Material<'_>) -> status::Report {
             .map(|(ip, vip)| material.vip(*ip, vip, &facts, &askers))
             .collect(),
         services: material.services(),
+        names: material.names(),
         pools: material.observed.pools.values().map(|pool| material.pool(pool)).collect(),
         datapath: material.interfaces(),
         uplinks: material.uplinks,
@@ -146,6 +147,12 @@ impl Material<'_> {
             interface.tests = tests.map(test).collect();
         }
         interfaces
+    }
+
+    fn names(&self) -> Vec<status::Name> {
+        let mut names = self.decision.names.to_vec();
+        names.iter_mut().for_each(|name| _ = name.node.take_if(|_| self.unknown_since.is_some()));
+        names
     }
 
     fn election(&self) -> status::Election {

@@ -1,7 +1,9 @@
 //! What a speaker knows about Services that somebody asks for by name (pure).
 
 use crate::allocator::Config;
-use crate::observed::{Endpoint, Observed, Service, ServiceName, ServicePort, TargetPort};
+use crate::observed::{
+    Endpoint, Observed, Service, ServiceName, ServicePort, TargetPort, TrafficPolicy,
+};
 use crate::status::{EndpointDetails, PortDetails, ServiceDetails};
 
 /// The Services called `name`: of one namespace if it is `namespace/name`, else of all.
@@ -24,18 +26,24 @@ fn service(observed: &Observed, allocator: &Config, name: &ServiceName) -> Servi
         is_served: service.load_balancer && allocator.serves(service),
         class: service.class.clone(),
         selector: service.selector.clone(),
-        ports: service.ports.iter().map(port).collect(),
+        ports: service.ports.iter().map(|it| port(service, it)).collect(),
         endpoints: endpoints.map(|endpoint| self::endpoint(service, endpoint)).collect(),
+        is_local: service.external_traffic_policy == TrafficPolicy::Local,
         source_ranges: service.source_ranges.iter().map(ToString::to_string).collect(),
     }
 }
 
-fn port(port: &ServicePort) -> PortDetails {
+fn port(service: &Service, port: &ServicePort) -> PortDetails {
     let target = match &port.target {
         TargetPort::Number(number) => number.to_string(),
         TargetPort::Name(name) => name.clone(),
     };
-    PortDetails { port: port.port, target, protocol: Some(port.protocol) }
+    PortDetails {
+        port: port.port,
+        target,
+        protocol: Some(port.protocol),
+        application: service.application(port).map(str::to_owned),
+    }
 }
 
 fn endpoint(service: &Service, endpoint: &Endpoint) -> EndpointDetails {

@@ -196,6 +196,10 @@ mod tests {
         );
         assert_eq!(issues(&report)[0].reason.label, "no_leader", "what to do is beside it");
         report.election.leader = Some("n2".into());
-        assert_eq!(first(&report), "n1 announces no VIP: it has no session");
+        assert_eq!(
+            first(&report),
+            "n1 announces no VIP: it has no session (no answers from n2 at TCP 192.168.1.12:7950 and \
+             n9 at TCP 192.168.1.19:7950)"
+        );
     }
 }

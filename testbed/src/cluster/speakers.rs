@@ -376,7 +376,8 @@ fn command(
     Ok(command)
 }
 
-fn run_dir(node: &str) -> PathBuf {
+/// Where the socket of a node's speaker is.
+pub fn run_dir(node: &str) -> PathBuf {
     Path::new(SCRATCH).join(node).join("run")
 }
 

@@ -30,6 +30,8 @@ pub struct Hardware {
     pub card: &'static str,
     /// How many queues each card has.
     pub queues: u8,
+    /// The speakers' flags for it. Emulated processors are too slow for the timing with which a cluster begins.
+    pub timing: &'static [&'static str],
     /// What carries the node's addresses.
     pub uplink: Uplink,
     /// What the speaker is confined by, beside its capabilities.
@@ -86,6 +88,7 @@ pub enum Kernel {
 const VIRTIO: Hardware = Hardware {
     card: "virtio-net-pci",
     queues: 1,
+    timing: &["--profile=calm"],
     uplink: Uplink::Card,
     profile: Profile::Unconfined,
     datapath: "auto",
@@ -93,10 +96,11 @@ const VIRTIO: Hardware = Hardware {
 };
 
 /// All rows.
-pub const ROWS: [Row; 23] = [
+pub const ROWS: [Row; 24] = [
     machine("5.10-virtio", Kernel::Linux5_10, VIRTIO),
     machine("5.10-native", Kernel::Linux5_10, NATIVE),
     machine("6.1-virtio", Kernel::Linux6_1, VIRTIO),
+    machine("6.1-own-timing", Kernel::Linux6_1, Hardware { timing: &[], ..VIRTIO }),
     machine("6.1-native", Kernel::Linux6_1, NATIVE),
     machine("6.1-bond-vxlan", Kernel::Linux6_1, Hardware { has_tunnel: true, ..BOND }),
     machine("6.12-virtio", Kernel::Linux6_12, Hardware { has_tunnel: true, ..VIRTIO }),

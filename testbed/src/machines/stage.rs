@@ -25,8 +25,6 @@ use crate::status::{Datapath, Status};
 
 /// The speakers' secret.
 const KEY: &str = "the key of testbed/machines";
-/// Emulated processors stand still for longer than the default profile's ttl allows.
-const PROFILE: &str = "--profile=calm";
 /// Datagrams come soon to pods of the node that started last, and not to those that were there before.
 const DRAIN: &str = "--drain-time=1s";
 
@@ -73,7 +71,8 @@ impl Stage {
             Node::Container => stage.containers(&logs)?,
             Node::Machine(hardware) => stage.boot(row.kernel, hardware, parts)?,
         }
-        stage.speaker(WITNESS, &["--datapath=off"])?;
+        let timing = stage.hardware.map(|it| it.timing).unwrap_or_default();
+        stage.speaker(WITNESS, &[&["--datapath=off"], timing].concat())?;
         Ok(stage)
     }
 
@@ -115,9 +114,7 @@ impl Stage {
     fn speaker(&mut self, name: &'static str, flags: &[&str]) -> anyhow::Result<()> {
         let (own, container) = (scenario::directory(name), Container::with_raft()?);
         let mut command = Command::new(&self.herald);
-        command
-            .args(["speaker", "--node-name", name, "--election=raft", PROFILE, DRAIN])
-            .args(flags);
+        command.args(["speaker", "--node-name", name, "--election=raft", DRAIN]).args(flags);
         command.arg("--source").arg(scenario::manifests());
         command.arg("--key-file").arg(Path::new(SCRATCH).join("key"));
         command.arg("--state-dir").arg(own.join("state")).arg("--run-dir").arg(own.join("run"));
@@ -265,13 +262,14 @@ const SOURCE: &str = "/lab/manifests";
 /// What the machine's shell is told (see `speaker` in guest.sh).
 fn speaker_line(name: &str, hardware: Hardware, container: &Container) -> String {
     let Container { flags, capabilities, pins } = container;
+    let timing = hardware.timing.join(" ");
     let profile = match hardware.profile {
         Profile::Unconfined => "",
         Profile::Pod => "--profile=pod ",
     };
     format!(
         "PINS={pins} speaker herald-lab confined {profile}--capabilities={} -- \
-         herald speaker --node-name={name} --source={SOURCE} {PROFILE} {DRAIN} --datapath={} {}",
+         herald speaker --node-name={name} --source={SOURCE} {timing} {DRAIN} --datapath={} {}",
         capabilities.join(","),
         hardware.datapath,
         flags.join(" "),

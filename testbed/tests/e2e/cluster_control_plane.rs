@@ -34,7 +34,7 @@ const BESIDE: Duration = Duration::from_secs(1);
 fn one_of_three_api_servers_serves_the_address_whatever_happens_to_the_others() -> anyhow::Result<()>
 {
     in_cluster("manifests", |cluster| {
-        let manifest = Command::new(herald()?).arg("static-pod").args(flags()?).output()?;
+        let manifest = Command::new(herald()?).arg("static-pod").args(flags(3)?).output()?;
         let manifest = String::from_utf8(manifest.stdout)?;
         let dry_run = ["create", "--dry-run=server", "-f", "-"];
         cluster.wait("the API server takes the manifest", LIMIT, |cluster| {
@@ -43,11 +43,11 @@ fn one_of_three_api_servers_serves_the_address_whatever_happens_to_the_others() 
 
         // As with `kubeadm init`: the others do not exist yet.
         start_server(cluster, "n1")?;
-        let mut all = vec![start(cluster, "n1")?];
+        let mut all = vec![start(cluster, "n1", 3)?];
         let mut order = vec![holder(cluster, &["n1"])?];
         for node in ["n2", "n3"] {
             start_server(cluster, node)?;
-            all.push(start(cluster, node)?);
+            all.push(start(cluster, node, 3)?);
         }
         cluster.wait("all are ready to take over", LIMIT, |_| {
             let joined = all.iter().all(|it| it.output().contains("server=Ready"));
@@ -107,21 +107,45 @@ fn one_of_three_api_servers_serves_the_address_whatever_happens_to_the_others() 
     })
 }
 
-fn flags() -> anyhow::Result<Vec<String>> {
+#[test]
+fn either_of_two_nodes_takes_the_address_over() -> anyhow::Result<()> {
+    in_cluster("manifests", |cluster| {
+        let mut both = Vec::new();
+        for node in ["n1", "n2"] {
+            start_server(cluster, node)?;
+            both.push(start(cluster, node, 2)?);
+        }
+        let mut order = vec![Some(holder(cluster, &["n1"])?)];
+        let watch = Watch::start(&cluster.lab, &[ADDRESS], PACE)?;
+        for (place, (lost, left)) in [("n1", "n2"), ("n2", "n1")].into_iter().enumerate() {
+            cluster.wait("both vote", LIMIT, |_| {
+                let log = both[1 - place].output();
+                Ok((log.matches("voters=2").count() > place && log.contains("server=Ready"))
+                    .then_some(()))
+            })?;
+            cluster.lab.cut(lost)?;
+            order.push(Some(took_over(cluster, "one of two nodes is cut off", &[left])?));
+            cluster.lab.heal(lost)?;
+        }
+        watch.finish()?.heard.one_voice(ADDRESS, &order)
+    })
+}
+
+fn flags(count: usize) -> anyhow::Result<Vec<String>> {
     let key = secret("control-plane-key", "of the lab's control plane")?;
     let mut flags = vec![format!("--key-file={key}")];
     flags.extend(VIPS.map(|vip| format!("--vip={vip}")));
-    for node in nodes().take(3) {
+    for node in nodes().take(count) {
         let address = host(&node).context("the lab has no such node")?.v4();
         flags.push(format!("--node={node}={address}"));
     }
     Ok(flags)
 }
 
-fn start(cluster: &Cluster, node: &str) -> anyhow::Result<Process> {
+fn start(cluster: &Cluster, node: &str, count: usize) -> anyhow::Result<Process> {
     let directory = Path::new(SCRATCH).join(node).join("control-plane");
     let mut command = Command::new(herald()?);
-    command.arg("control-plane").args(flags()?).arg("--state-dir").arg(&directory);
+    command.arg("control-plane").args(flags(count)?).arg("--state-dir").arg(&directory);
     let log = Path::new(SCRATCH).join(format!("logs/herald-control-plane-{node}.log"));
     Process::start("herald control-plane", command, cluster.lab.netns(node)?, &log)
 }

@@ -13,7 +13,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 
 /// MetalLB in a namespace of its own and under other names of its images; kube-vip as static pods, which only
 /// its annotation tells of; a script.
-const OTHERS: &str = "
+pub const OTHERS: &str = "
 apiVersion: v1
 kind: Namespace
 metadata: {name: network}

@@ -43,7 +43,7 @@ fn every_broken_service_gets_its_cause() -> anyhow::Result<()> {
 
         let (code, text) = diagnose(scenario, &["default/echo"])?;
         assert_eq!(code, 0, "{text}");
-        assert!(text.contains("a program accepts connections at 10.244."), "{text}");
+        assert!(text.contains("a program answers at 10.244."), "{text}");
         let (vip, holder) = &served[0];
         let (vip, other) = (vip.to_string(), if holder == "n1" { "n2" } else { "n1" });
         let mac = |node: &str| host(node).map(|node| node.mac().to_string()).unwrap_or_default();
@@ -73,9 +73,10 @@ fn without_a_majority_the_outage_is_the_cause() -> anyhow::Result<()> {
         }
         let text = scenario.wait("n1 knows that it is alone", PATIENCE, |scenario| {
             let (code, text) = diagnose(scenario, &["default/echo"])?;
-            Ok((code == 1 && text.contains("(no_leader)")).then_some(text))
+            Ok((code == 1 && text.contains("unknown since")).then_some(text))
         })?;
-        assert!(text.contains("no answers from n2 at TCP 192.168.1.12:"), "{text}");
+        first_line(scenario, &["echo"], "no answers from n2 at TCP 192.168.1.12:")?;
+        assert_eq!(scenario.status("n1")?.holders(), BTreeMap::new());
         assert!(!text.contains("holds"), "{text}");
         Ok(())
     })
@@ -104,7 +105,7 @@ fn a_kernel_that_answers_for_ipvs_is_named() -> anyhow::Result<()> {
     })
 }
 
-/// Where the forwarding of packets to pods is forbidden, as with ufw, nothing comes back from them.
+/// Where the forwarding of packets to pods is forbidden, as with firewalld, clients are rejected.
 #[test]
 fn a_firewall_in_front_of_the_pods_is_noticed() -> anyhow::Result<()> {
     in_lab(|scenario| {
@@ -118,21 +119,35 @@ fn a_firewall_in_front_of_the_pods_is_noticed() -> anyhow::Result<()> {
             rules::load(scenario.lab.netns(node)?, &rules::firewall(text, ""))?;
         }
         let (code, text) = diagnose(scenario, &["default/echo"])?;
-        ensure!(code == 1 && text.contains("(pod_silent)"), "{text}");
+        ensure!(code == 1 && text.contains("(pod_rejects)"), "{text}");
         Ok(())
     })
 }
 
-/// Runs the command on n1: its exit code and all it printed.
-fn diagnose(scenario: &Scenario, arguments: &[&str]) -> anyhow::Result<(i32, String)> {
+/// Waits until the first line has these words; returns all lines.
+pub fn first_line(
+    scenario: &mut Scenario,
+    arguments: &[&str],
+    words: &str,
+) -> anyhow::Result<String> {
+    let mut last = String::new();
+    let said = scenario.wait(words, PATIENCE, |scenario| {
+        last = diagnose(scenario, arguments)?.1;
+        Ok(last.lines().next().filter(|line| line.contains(words)).map(|line| println!("{line}")))
+    });
+    said.with_context(|| last.clone()).map(|()| last)
+}
+
+/// Runs the command on n1: its exit code, and its result or complaint.
+pub fn diagnose(scenario: &Scenario, arguments: &[&str]) -> anyhow::Result<(i32, String)> {
     let output = scenario.lab.netns("n1")?.inside(|| {
         let mut command = Command::new(scenario.herald());
         command.arg("diagnose").args(arguments);
         command.env("HERALD_RUN_DIR", directory("n1").join("run"));
         command.output().context("cannot run herald diagnose")
     })?;
-    let text = [output.stdout, output.stderr].concat();
     let code = output.status.code().context("herald diagnose was killed")?;
+    let text = if code == 2 { output.stderr } else { output.stdout };
     Ok((code, String::from_utf8_lossy(&text).into_owned()))
 }
 

@@ -87,15 +87,15 @@ impl Core {
                 self.pair.holds_back = false;
             }
             // It leads a cluster without this node. It hears the same of this one, unless it is a member here.
-            Frame::ClusterExists if self.votes_alone() => {
-                if self.pair.holds_back || self.machine.id_of(from).is_some() || self.me > *from {
-                    tracing::warn!(
-                        node = from.as_str(),
-                        "the other node went on alone: joining it"
-                    );
-                    self.leadership = None;
-                    self.take_removed(self.raft.raft.id, out);
-                }
+            Frame::ClusterExists
+                if self.votes_alone()
+                    && (self.pair.holds_back
+                        || self.machine.id_of(from).is_some()
+                        || self.me > *from) =>
+            {
+                tracing::warn!(node = from.as_str(), "the other node went on alone: joining it");
+                self.leadership = None;
+                self.take_removed(self.raft.raft.id, out);
             }
             Frame::Raft(message) if !self.pair.holds_back && message.to == self.raft.raft.id => {
                 self.pair.heard = Some(self.now);

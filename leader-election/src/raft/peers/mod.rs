@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpSocket};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
@@ -98,7 +98,13 @@ impl Peers {
             refusals: refusals.clone(),
             connections: Mutex::new(Connections::default()),
         });
-        let listening = tasks.spawn(Arc::clone(&listener).run(socket));
+        // Not before it knows the peers: it runs on another thread, and would refuse the first of them.
+        let (start, started) = oneshot::channel::<()>();
+        let accepting = Arc::clone(&listener).run(socket);
+        let listening = tasks.spawn(async move {
+            let _ = started.await;
+            accepting.await;
+        });
         let mut peers = Self {
             me: config.node.clone(),
             greeting: greeting.iter().map(Frame::encode).collect(),
@@ -114,6 +120,7 @@ impl Peers {
             tasks,
         };
         peers.set(&config.nodes);
+        drop(start);
         Ok(peers)
     }
 
