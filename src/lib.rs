@@ -2,10 +2,11 @@
 //!
 //! Data goes one way. A module imports only from those that this list names before it:
 //!
-//! - [`shared`], [`label`], [`reason`], [`private_file`], [`process`]: what all may use.
+//! - [`shared`], [`label`], [`reason`], [`private_file`], [`process`], [`gateways`]: what all may use.
 //! - [`api`], [`observed`], [`problem`], [`source`]: what the cluster looks like.
 //! - [`facts`]: what nodes say of themselves.
 //! - [`allocator`], [`dhcp`], [`node_addresses`]: addresses from pools, from the network's server, of the nodes.
+//! - [`names`]: who has which name in the local network.
 //! - [`tenancy`]: keeps Services from harming others.
 //! - [`desired`]: who may hold an address, and where its traffic goes.
 //! - [`status`], [`metrics`], [`history`], [`diagnose`]: what is told, and in which words.

@@ -3,3 +3,4 @@
 pub(crate) mod free_memory;
 pub(crate) mod stop_signal;
 pub(crate) mod tasks;
+pub(crate) mod thread_clock;

@@ -145,6 +145,7 @@ pub(crate) struct Durations {
     pub(crate) heartbeat: Duration,
     /// How long a session lasts.
     pub(crate) ttl: Duration,
+    tick: Duration,
     promise: Duration,
     lease: Duration,
     grant: Duration,
@@ -156,6 +157,7 @@ impl From<Timing> for Durations {
         Self {
             heartbeat: timing.heartbeat,
             ttl: timing.ttl,
+            tick: timing.tick(),
             promise,
             lease: less_margin(promise),
             grant: less_margin(timing.ttl),
@@ -170,6 +172,8 @@ impl Durations {
         Self {
             heartbeat: self.heartbeat.min(other.heartbeat),
             ttl: self.ttl.max(other.ttl),
+            // A leader checks its quorum by ticks, and must last until a wider timing is in force.
+            tick: self.tick.max(other.tick),
             promise: self.promise.max(other.promise),
             lease: self.lease.min(other.lease),
             grant: self.grant.min(other.grant),
@@ -178,7 +182,7 @@ impl Durations {
 
     /// One raft tick.
     pub(crate) fn tick(&self) -> Duration {
-        self.heartbeat / HEARTBEAT_TICKS
+        self.tick
     }
 
     pub(crate) fn ticks(&self, count: u32) -> Duration {

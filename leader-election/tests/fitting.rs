@@ -69,3 +69,15 @@ fn one_node_that_stands_still_widens_its_timing() {
     }
     assert_eq!(in_force(&world), Timing::WIDENED[0]);
 }
+
+#[test]
+fn it_widens_before_anybody_holds_anything() {
+    let mut world = World::new(1, 1, 1, IDEAL);
+    (world.voters, world.timing) = (Voters::Witnessed, None);
+    world.wanted.claims.clear();
+    for _ in 0..5 {
+        world.run_for(3000 * MS);
+        world.freeze(0, 300 * MS);
+    }
+    assert_eq!(in_force(&world), Timing::WIDENED[0]);
+}

@@ -4,20 +4,19 @@
 mod api;
 mod client;
 mod pods;
+mod waiting;
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::fs;
 use std::io::Write;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use clap::Args;
 
+use self::waiting::Progress;
 use crate::cli::{Output, control};
 use crate::diagnose::{
     ClientSees, Cluster, Diagnosis, Evidence, diagnose, endpoints_to_try, summary, text,
@@ -72,8 +71,6 @@ pub struct DiagnoseArgs {
     output: Output,
 }
 
-/// How long a program may take for its answer.
-const PATIENCE: Duration = Duration::from_secs(3);
 /// Endpoints of each address that are tried.
 const MOST: usize = 64;
 /// Something cannot be said: the code that clap has for wrong arguments too.
@@ -173,32 +170,6 @@ async fn examine(
         return found;
     }
     with(&api::cluster(args.kubeconfig.as_deref()).await)
-}
-
-/// How many requests have ended, and how many there are.
-#[derive(Default)]
-struct Progress(Cell<usize>, Cell<usize>);
-
-impl Progress {
-    fn add(&self, requests: usize) {
-        self.1.update(|all| all + requests);
-    }
-
-    fn ended(&self) {
-        self.0.update(|ended| ended + 1);
-    }
-
-    /// Also without a terminal: `kubectl exec` has none.
-    async fn show(&self) -> Infallible {
-        let mut said = None;
-        loop {
-            tokio::time::sleep(Duration::from_secs(1)).await;
-            let (ended, all) = (self.0.get(), self.1.get());
-            if said.replace(ended) != Some(ended) {
-                eprintln!("waiting for answers: {ended} of {all} requests have ended");
-            }
-        }
-    }
 }
 
 /// The Services to which a name of the local network leads.

@@ -9,6 +9,8 @@ use std::time::Duration;
 use herald_leader_election::Handle;
 use tokio::time::sleep;
 
+use crate::process::thread_clock::ThreadClock;
+
 /// The watched thread must wake up at least this often.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
 /// It stands still if it has not run for so many intervals. A driver may take two seconds to attach XDP.
@@ -34,25 +36,5 @@ pub(crate) fn watch_this_thread(election: Handle) -> impl Future<Output = ()> {
             }
             last = now;
         }
-    }
-}
-
-/// The CPU time of a thread.
-struct ThreadClock(libc::clockid_t);
-
-#[expect(unsafe_code, reason = "edge: calls of the kernel")]
-impl ThreadClock {
-    fn of_this_thread() -> Option<Self> {
-        let mut clock = 0;
-        // SAFETY: the thread is the calling one, and the number outlives the call.
-        let result = unsafe { libc::pthread_getcpuclockid(libc::pthread_self(), &raw mut clock) };
-        (result == 0).then_some(Self(clock))
-    }
-
-    fn read(&self) -> Option<(i64, i64)> {
-        let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-        // SAFETY: the value outlives the call.
-        let result = unsafe { libc::clock_gettime(self.0, &raw mut time) };
-        (result == 0).then_some((time.tv_sec, time.tv_nsec))
     }
 }

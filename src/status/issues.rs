@@ -3,15 +3,15 @@
 //! What is alike is said once: the same reason for many VIPs, nodes or endpoints is one issue.
 
 mod election;
+mod issue;
 mod vips;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use serde::{Serialize, Serializer};
-
 use self::election::{disk, needed, this_node, timing};
 pub use self::election::{has_no_leader, missing, unanswered};
+pub use self::issue::{Issue, some};
 pub use self::vips::is_without_backend;
 use super::reasons::{Explained, NodeReason, StateReason};
 use super::report::{Datapath, Outdated, Problem, Refusal, Report};
@@ -21,46 +21,6 @@ use crate::label::Named;
 use crate::names::NameReason;
 use crate::observed::Subject;
 use crate::problem::Level;
-
-/// One thing that is not as somebody may expect.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Issue {
-    /// Subject, verb, object.
-    pub what: String,
-    /// Why.
-    #[serde(serialize_with = "label")]
-    pub reason: Explained,
-    /// What else there is to know.
-    pub detail: String,
-    /// What follows from it, and is no issue of its own.
-    pub follows: Vec<String>,
-    /// Whether somebody has configured it so, or it passes by itself.
-    pub is_expected: bool,
-}
-
-fn label<S: Serializer>(reason: &Explained, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(&reason.label)
-}
-
-impl Issue {
-    fn new(what: String, reason: impl Into<Explained>, detail: impl Into<String>) -> Self {
-        Self {
-            what,
-            reason: reason.into(),
-            detail: detail.into(),
-            follows: Vec::new(),
-            is_expected: false,
-        }
-    }
-
-    fn expected(self, is_expected: bool) -> Self {
-        Self { is_expected, ..self }
-    }
-
-    fn in_brief(&self) -> String {
-        format!("{} ({})", self.what, self.reason.label)
-    }
-}
 
 /// Why this node announces nothing, or why no VIP can get another holder: what happens, the reason,
 /// and what else there is to know.
@@ -226,14 +186,3 @@ fn problem(problem: &Problem) -> Issue {
     };
     Issue::new(what, &problem.reason, detail).expected(problem.level == Level::Notice)
 }
-
-/// The first few of many.
-pub fn some(all: &[impl ToString]) -> String {
-    let first = all.iter().take(FEW).map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    match all.len().saturating_sub(FEW) {
-        0 => first,
-        more => format!("{first} and {more} more"),
-    }
-}
-
-const FEW: usize = 4;

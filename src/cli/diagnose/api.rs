@@ -7,7 +7,7 @@ use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Api, Client, Config, ResourceExt};
 use tokio::time::timeout;
 
-use super::PATIENCE;
+use super::waiting::PATIENCE;
 use crate::diagnose::Cluster;
 
 pub(super) async fn cluster(kubeconfig: Option<&Path>) -> Cluster {

@@ -13,7 +13,7 @@ use herald_announcer::exchange::{Exchange, Outcome, Request};
 use herald_announcer::{MacAddr, mdns};
 use herald_ebpf::Injector;
 
-use super::{PATIENCE, Progress};
+use super::waiting::{PATIENCE, Progress};
 use crate::diagnose::{Way, words};
 use crate::observed::Protocol;
 use crate::status::{Mode, NetworkDetails, Report, ServiceDetails, Subnet, Vip};

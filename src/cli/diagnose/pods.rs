@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::{PATIENCE, Progress};
+use super::waiting::{PATIENCE, Progress};
 
 /// Connections at a time.
 const AT_ONCE: usize = 256;

@@ -2,7 +2,7 @@
 
 use herald_leader_election::SessionState;
 
-use super::Issue;
+use super::issue::Issue;
 use crate::status::ElectionKind;
 use crate::status::reasons::NodeReason;
 use crate::status::report::{Election, Report, Timing};

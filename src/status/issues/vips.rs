@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use herald_announcer::ConflictState;
 
-use super::{Issue, some};
+use super::issue::{Issue, some};
 use crate::desired::{Ineligible, Uncertain, Unused};
 use crate::label::Named;
 use crate::status::reasons::{Explained, VipReason};

@@ -244,7 +244,14 @@ mod tests {
         assert_eq!(selected(&[]).unwrap().len(), ROWS.len());
         assert_eq!(
             selected(&["container", "6.1-*"]).unwrap(),
-            ["6.1-virtio", "6.1-native", "6.1-bond-vxlan", "container", "6.1-apparmor"]
+            [
+                "6.1-virtio",
+                "6.1-own-timing",
+                "6.1-native",
+                "6.1-bond-vxlan",
+                "container",
+                "6.1-apparmor"
+            ]
         );
         assert_eq!(selected(&["*bond-a*"]).unwrap(), ["6.12-bond-alb"]);
         assert!(selected(&["6.1"]).is_err_and(|error| error.contains("6.1-virtio")));

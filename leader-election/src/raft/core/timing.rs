@@ -7,7 +7,7 @@
 use std::mem;
 
 use super::state::Core;
-use crate::model::{BootTime, Guard};
+use crate::model::{BootTime, ClaimKey, Guard};
 use crate::raft::agreed_timing::{AgreedTiming, RECORD};
 use crate::raft::command::Command;
 use crate::raft::convert;
@@ -116,11 +116,29 @@ impl Core {
         let Some((claim, (node, epoch))) =
             claims.find_map(|claim| Some((claim, claim.holder.clone()?)))
         else {
-            return;
+            return self.claim_for(timing);
         };
         let guard = Guard { key: claim.key, term: claim.term };
         let (name, value) = (RECORD.to_owned(), Some(timing.encode()));
         self.propose(&Command::Put { name, value, guard, node, epoch });
+    }
+
+    /// Under a timing that is far too narrow nobody ever gets a claim. This leader takes the allocator's then, once
+    /// nothing is left of a cluster before this one.
+    fn claim_for(&mut self, timing: AgreedTiming) {
+        if Timing::WIDENED.contains(&timing.after)
+            && self.now >= self.votes_from + self.timing.patience()
+        {
+            let (key, node, epoch) = (ClaimKey::Allocator, self.me.clone(), self.session.epoch);
+            if self.machine.takes(&node) && !self.session.leaves() {
+                self.propose(&Command::Claim {
+                    key,
+                    node,
+                    epoch,
+                    term: self.machine.next_term(&key),
+                });
+            }
+        }
     }
 
     /// Whether no node goes by the old timing alone any more, and nothing that one relied on by it is
