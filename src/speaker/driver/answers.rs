@@ -58,6 +58,8 @@ impl Driver {
                 return Reply::Network(self.last.decision.as_ref().map(of).unwrap_or_default());
             }
             Ask::Move { vip, node } => {
+                // Status may have shown a node's new session, of which the last round knew nothing.
+                self.timed_round();
                 let node = NodeName::from(node);
                 let key = ClaimKey::Vip(vip);
                 (node.clone(), self.parts.election.move_to(key, node))
