@@ -116,7 +116,7 @@
 //!     session's grant. If several members have one name, only the one that came last is granted
 //!     anything or announces.
 //! 11. *A removed member* learns of its removal from a leader whose `Lead` is applied, so it is
-//!     certain. It forgets everything but its epoch and joins again under another id. Until it
+//!     certain. It forgets everything, and joins again under another id and with its next epoch. Until it
 //!     learns of it, its vote does not count, and its grant runs out.
 //!
 //! # Why there are never two clusters

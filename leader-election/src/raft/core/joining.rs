@@ -140,15 +140,16 @@ impl Core {
         self.leadership.is_none() && self.now >= self.votes_from + self.timing.ttl
     }
 
-    /// This node was a member and was removed: its state is outdated. It keeps the epoch of its
-    /// sessions and joins again under another id.
+    /// This node was a member and was removed: its state is outdated. It joins again under another id, and with
+    /// a new epoch: the kernel may still have the VIPs of the old one, and must get no deadline for them.
     pub(super) fn take_removed(&mut self, id: u64, out: &mut Out) {
         if id != self.raft.raft.id || !self.is_member() || self.leadership.is_some() {
             return;
         }
         let id = fresh_id(self.seed ^ id ^ self.now.as_nanos());
-        let image = Image { id, epoch: self.session.epoch, ..Image::default() };
+        let image = Image { id, epoch: self.session.epoch + 1, ..Image::default() };
         let Ok(raft) = raft_node(&image, 0, self.wanted_timing) else { return };
+        self.session.epoch = image.epoch;
         self.silence(out);
         self.disk.forget_batches();
         self.write(Action::Rewrite(image), Part::Identity, out);

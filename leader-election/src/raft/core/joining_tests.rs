@@ -155,7 +155,7 @@ fn a_node_that_is_no_member_votes_for_nobody() {
 }
 
 #[test]
-fn a_removed_member_forgets_what_it_knew_but_its_epoch_and_is_silent_first() {
+fn a_removed_member_falls_silent_forgets_what_it_knew_and_takes_a_new_epoch() {
     let (mut core, seq) = follower();
     core.handle(from("b", grant(1, 1, seq)), at(12));
     assert_eq!(core.handle(from("b", Frame::Removed(id("a") + 1)), at(13)), []);
@@ -163,7 +163,8 @@ fn a_removed_member_forgets_what_it_knew_but_its_epoch_and_is_silent_first() {
     assert_eq!(actions[0], Action::SetDeadline(None));
     let Action::Rewrite(image) = &actions[1] else { panic!("{actions:?}") };
     assert_ne!(image.id, id("a"));
-    assert_eq!(*image, Image { id: image.id, epoch: 1, ..Image::default() });
+    assert_eq!(*image, Image { id: image.id, epoch: 2, ..Image::default() });
+    assert_eq!(core.view().epoch, 2);
     assert!(core.members().is_empty());
 }
 
