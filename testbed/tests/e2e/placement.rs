@@ -86,14 +86,10 @@ fn hands_over(
     let why = status.vip(vip).context("the VIP is gone")?.ineligible.clone();
     assert_eq!(why, [Ineligible { node: old.clone(), reason: "no_usable_interface".to_owned() }]);
     assert_eq!(who_has(&scenario.lab, vip)?, [host(&new).context("not of the lab")?.mac()]);
-    // An announcement may still be on its way to the client.
-    scenario.wait("the client has learned of the new holder", 15, |scenario| {
-        Ok(scenario.request("c1", vip, Transport::Udp).ok().map(drop))
+    // An announcement may still be on its way to the client, and the news to the third node.
+    scenario.wait("twenty requests in a row reach pods on other nodes", 15, |scenario| {
+        let request = || scenario.request("c1", vip, Transport::Udp);
+        Ok((0..20).all(|_| request().is_ok_and(|reply| reply.answer.node != old)).then_some(()))
     })?;
-    // The old holder's pods cannot be reached.
-    for _ in 0..10 {
-        let reply = scenario.request("c1", vip, Transport::Udp)?;
-        assert_ne!(reply.answer.node, old);
-    }
     Ok((vip, old, new))
 }
