@@ -10,9 +10,8 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
@@ -32,10 +31,10 @@ const MOST_BYTES: u64 = 64 << 20;
 const LAST_LINE: u64 = 1024;
 /// A change is often followed by others.
 const QUIET: Duration = Duration::from_secs(1);
-/// The least time between two writes: many nodes run on SD cards.
+/// In the long run there is one write in this time: many nodes run on SD cards.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// The same when Services have other addresses: one that is not saved would not be answered.
-const FOR_ADDRESSES: Duration = Duration::from_secs(10);
+/// After a calm time so many changes are written at once. A new Service needs several before it can be served.
+const BURST: u32 = 10;
 
 reasons! {
     /// Why the state that an earlier speaker saved cannot be used.
@@ -180,43 +179,67 @@ impl<W: Write> Write for Summed<W> {
     }
 }
 
-/// Writes each state soon after it came, but not too often. Ends when the sender is dropped.
-pub async fn keep(place: Place, mut states: watch::Receiver<Option<Arc<Snapshot>>>) {
-    let (mut last, mut saved) = (None, Vec::new());
-    let mut has_failed = false;
-    while states.changed().await.is_ok() {
-        let after = |interval| last.map_or(now(), |last| last + interval);
-        sleep_until(after(FOR_ADDRESSES).max(now() + QUIET)).await;
-        while last.is_some()
-            && now() < after(INTERVAL)
-            && states.borrow().as_deref().is_some_and(|it| addresses(it) == saved)
-        {
-            sleep_until(after(INTERVAL).min(now() + FOR_ADDRESSES)).await;
-        }
-        let Some(snapshot) = states.borrow_and_update().clone() else { continue };
-        saved = addresses(&snapshot);
-        let at = place.clone();
-        let written =
-            tokio::task::spawn_blocking(move || at.write(&snapshot.observed, wall_clock()));
-        let failure = match written.await {
-            Ok(result) => result.err().map(|error| error.to_string()),
-            Err(error) => Some(error.to_string()),
-        };
-        if let Some(error) = failure.as_ref().filter(|_| !has_failed) {
-            tracing::warn!(
-                error,
-                directory = %place.directory.display(),
-                "cannot save the state of the cluster: a speaker that starts while the API server is \
-                 away would have an older one, or none"
-            );
-        }
-        has_failed = failure.is_some();
-        last = Some(now());
+/// Writes each state soon after it came, but not too often, and the last one when the speaker ends.
+pub async fn keep(place: Place, states: watch::Receiver<Option<Arc<Snapshot>>>) {
+    let mut keeper = Keeper { place, states, saved: Weak::new(), has_failed: false };
+    let mut writes = Writes { paid_off_at: now() };
+    while keeper.states.changed().await.is_ok() {
+        sleep_until(writes.next(now())).await;
+        let saving = tokio::task::spawn_blocking(move || {
+            keeper.save();
+            keeper
+        });
+        let Ok(done) = saving.await else { return };
+        keeper = done;
     }
 }
 
-fn addresses(snapshot: &Snapshot) -> Vec<IpAddr> {
-    snapshot.observed.services.values().flat_map(|it| &it.reported.addresses).copied().collect()
+/// When the disk is written. Each write is paid off in an [`INTERVAL`], and [`BURST`] may be owed.
+struct Writes {
+    paid_off_at: Instant,
+}
+
+impl Writes {
+    /// When to write a change that came now.
+    fn next(&mut self, now: Instant) -> Instant {
+        self.paid_off_at = self.paid_off_at.max(now) + INTERVAL;
+        now + (self.paid_off_at - now).saturating_sub(INTERVAL * BURST).max(QUIET)
+    }
+}
+
+struct Keeper {
+    place: Place,
+    states: watch::Receiver<Option<Arc<Snapshot>>>,
+    saved: Weak<Snapshot>,
+    has_failed: bool,
+}
+
+impl Keeper {
+    /// Writes the latest state, unless that was done.
+    fn save(&mut self) {
+        let latest = self.states.borrow_and_update().clone();
+        let Some(snapshot) = latest.filter(|it| Arc::as_ptr(it) != self.saved.as_ptr()) else {
+            return;
+        };
+        let written = self.place.write(&snapshot.observed, wall_clock());
+        match &written {
+            Ok(()) => self.saved = Arc::downgrade(&snapshot),
+            Err(_) if self.has_failed => {}
+            Err(error) => tracing::warn!(
+                %error,
+                directory = %self.place.directory.display(),
+                "cannot save the state of the cluster: a speaker that starts while the API server is \
+                 away would have an older one, or none"
+            ),
+        }
+        self.has_failed = written.is_err();
+    }
+}
+
+impl Drop for Keeper {
+    fn drop(&mut self) {
+        self.save();
+    }
 }
 
 /// Reads the saved state, and how old it is; logs why it cannot be used.

@@ -57,8 +57,17 @@ fn a_node_that_is_alone_answers_while_its_api_server_does_not() -> anyhow::Resul
         let judge = Judge::begin(&cluster.lab, &vips, PACE)?;
         cluster.plane.signal("kube-apiserver", libc::SIGSTOP)?;
         clock::pause(LONGER_THAN_A_LEASE);
+        let seen = judge.end(|| cluster.status("n1"))?;
+        println!("without an answer: {:.0?}", seen.asked(vips[0])?.unanswered());
+        seen.no_silence(&vips, Duration::from_secs(3))?;
+
+        // As in a reboot: the speaker ends before the API server, and starts before it.
         cluster.plane.signal("kube-apiserver", libc::SIGCONT)?;
-        judge.end(|| cluster.status("n1"))?.no_silence(&vips, Duration::from_secs(3))
+        cluster.speakers.stop_on("n1", LIMIT)?;
+        cluster.plane.signal("kube-apiserver", libc::SIGSTOP)?;
+        cluster.speakers.start_again(&cluster.lab)?;
+        cluster.announced(2, LIMIT)?;
+        cluster.plane.signal("kube-apiserver", libc::SIGCONT)
     })
 }
 

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::FutureExt;
+
 use super::*;
 use crate::fixture;
 use crate::golden::assert_golden;
@@ -108,4 +110,28 @@ fn the_state_of_an_older_speaker_is_read() {
 fn golden_form_of_the_state() {
     let text = serde_json::to_string_pretty(&fixture::observed()).unwrap();
     assert_golden("source/kubernetes/saved/form-1.json", &format!("{text}\n"));
+}
+
+#[test]
+fn a_few_changes_are_written_at_once_and_endless_ones_once_a_minute() {
+    let begin = now();
+    let (mut writes, mut at) = (Writes { paid_off_at: begin }, begin);
+    let seconds: Vec<u64> = (0..13)
+        .map(|_| {
+            at = writes.next(at);
+            (at - begin).as_secs()
+        })
+        .collect();
+    assert_eq!(seconds, [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 60, 120, 180]);
+    let later = at + INTERVAL * 2;
+    assert_eq!(writes.next(later), later + QUIET);
+}
+
+#[tokio::test]
+async fn a_change_that_waits_for_its_turn_is_written_when_the_speaker_ends() {
+    let directory = tempfile::tempdir().unwrap();
+    let (sender, states) = watch::channel(None);
+    sender.send_replace(Some(Arc::new(Snapshot { observed: real(), ..Snapshot::default() })));
+    assert_eq!(keep(place(&directory), states).now_or_never(), None);
+    assert_eq!(place(&directory).read().unwrap().observed, saved_part(real()));
 }
