@@ -29,6 +29,7 @@ mod room;
 mod samples;
 mod sctp;
 mod strays;
+mod sums;
 mod survivors;
 mod unpinned;
 
