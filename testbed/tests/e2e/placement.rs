@@ -60,8 +60,9 @@ fn hands_over(
     for (name, text) in &MANIFESTS[1..] {
         scenario.put_manifest(name, text)?;
     }
-    let (vip, old) = scenario.served()?.remove(0);
-    scenario.request("c1", vip, Transport::Udp)?;
+    let (vip, old) = scenario.first_served()?.remove(0);
+    scenario
+        .wait("the client is served", 15, |it| Ok(it.request("c1", vip, Transport::Udp).ok()))?;
     let epoch = |scenario: &Scenario| -> anyhow::Result<Option<u64>> {
         Ok(scenario.status(&old)?.open_session(&old).map(|session| session.epoch))
     };
