@@ -60,7 +60,7 @@ impl Knowledge<'_> {
 pub struct Heard {
     /// Whether anybody outside the cluster uses a VIP.
     pub address_checks: Arc<BTreeMap<IpAddr, AddressCheck>>,
-    /// Whether other nodes' VIPs, and nodes without a living speaker, answer on the link.
+    /// Other nodes' VIPs, and nodes without a living speaker, that do not answer on the link.
     pub liveness: Arc<BTreeMap<IpAddr, Liveness>>,
     /// What became of the test packets that this node sent through others, by their addresses.
     pub paths: PathStates,

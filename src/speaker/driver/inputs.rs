@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use herald_announcer::{AnnouncerHandle, Conflict, Links};
+use herald_announcer::{AnnouncerHandle, Conflict, Links, Liveness, NodeLiveness};
 use herald_leader_election::{BootTime, Handle, View};
 use tokio::sync::watch;
 
@@ -18,15 +18,39 @@ pub(crate) struct Hearing(watch::Sender<Heard>);
 
 impl Hearing {
     /// Keeps a field equal to a channel's value. That ends with the channel's task, whose end the driver hears of.
-    pub(crate) fn follow<T>(&self, mut values: watch::Receiver<T>, field: fn(&mut Heard) -> &mut T)
+    pub(crate) fn follow<T>(&self, values: watch::Receiver<T>, field: fn(&mut Heard) -> &mut T)
     where
-        T: Clone + Send + Sync + 'static,
+        T: Clone + PartialEq + Send + Sync + 'static,
+    {
+        self.follow_part(values, T::clone, field);
+    }
+
+    /// Follows only the addresses that are gone. The first answer for each of a thousand VIPs changes no decision, and
+    /// must not start a round.
+    pub(crate) fn follow_gone(&self, liveness: watch::Receiver<NodeLiveness>) {
+        let gone = |all: &NodeLiveness| {
+            let gone = all.iter().filter(|(_, liveness)| **liveness == Liveness::Gone);
+            Arc::new(gone.map(|(address, liveness)| (*address, *liveness)).collect())
+        };
+        self.follow_part(liveness, gone, |heard| &mut heard.liveness);
+    }
+
+    fn follow_part<T>(
+        &self,
+        mut values: watch::Receiver<T>,
+        part: fn(&T) -> T,
+        field: fn(&mut Heard) -> &mut T,
+    ) where
+        T: PartialEq + Send + Sync + 'static,
     {
         let heard = self.0.clone();
         values.mark_changed();
         tokio::spawn(async move {
             while values.changed().await.is_ok() {
-                heard.send_modify(|heard| *field(heard) = values.borrow_and_update().clone());
+                let new = part(&values.borrow_and_update());
+                heard.send_if_modified(|heard| {
+                    std::mem::replace(field(heard), new) != *field(heard)
+                });
             }
         });
     }
@@ -103,5 +127,25 @@ impl Inputs {
             heard: self.heard.borrow().clone(),
             conflicts: self.conflicts.borrow().clone(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_an_address_that_goes_or_comes_back_wakes_the_driver() {
+        let (hearing, (prober, liveness)) = (Hearing::default(), watch::channel(Arc::default()));
+        let mut heard = hearing.0.subscribe();
+        hearing.follow_gone(liveness);
+        let mut woken = Vec::new();
+        for liveness in [Liveness::Unknown, Liveness::Alive, Liveness::Gone, Liveness::Alive] {
+            prober.send_replace(Arc::new([(IpAddr::from([192, 0, 2, 1]), liveness)].into()));
+            // The runtime has one thread, and one other task.
+            tokio::task::yield_now().await;
+            woken.push(heard.borrow_and_update().has_changed());
+        }
+        assert_eq!(woken, [false, false, true, true]);
     }
 }

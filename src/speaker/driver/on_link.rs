@@ -36,7 +36,7 @@ impl OnLink {
 
         let (liveness, task) = liveness_prober::start(links.clone());
         tasks.add("liveness prober", task);
-        hearing.follow(liveness.liveness(), |heard| &mut heard.liveness);
+        hearing.follow_gone(liveness.liveness());
 
         let (paths, task) = path_prober::start();
         tasks.add("path prober", task);
