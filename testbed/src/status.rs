@@ -85,6 +85,8 @@ pub struct Datapath {
     pub fence: Option<Fence>,
     /// What it means that there is none.
     pub no_fence: Option<String>,
+    /// Why the programs do not outlive the speaker.
+    pub unpinned: Option<String>,
 }
 
 /// What another node found out about an interface.

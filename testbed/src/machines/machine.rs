@@ -67,6 +67,9 @@ impl Machine {
         for card in 0..plan.hardware.cards() {
             make_tap(plan, card)?;
         }
+        if plan.hardware.needs_port_group() {
+            group_ports(plan.host)?;
+        }
         let is_trunk = plan.hardware.uplink == Uplink::Vlan;
         let trunk = is_trunk.then(|| Trunk::at(&port(plan.host, 0))).transpose()?;
         let socket = Path::new(SCRATCH).join(format!("{name}.socket"));
@@ -151,6 +154,22 @@ fn make_tap(plan: &Plan, card: u8) -> anyhow::Result<()> {
     netns::ip(&format!("tuntap add dev {port} mode tap{queues}\nlink set {port} master br0 up\n"))
 }
 
+/// Has two ports behave as a switch's static group: what is for all leaves by one of them, and nothing comes back
+/// by the other.
+fn group_ports(host: Host) -> anyhow::Result<()> {
+    let (first, second) = (port(host, 0), port(host, 1));
+    let name = host.name;
+    netns::ip(&format!(
+        "link add group-{name} up type bridge mcast_snooping 0\n\
+         link add up-{name} up master br0 type veth peer name down-{name}\n\
+         link set down-{name} master group-{name} up\n\
+         link set {first} master group-{name}\n\
+         link set {second} master group-{name}\n\
+         link set {first} type bridge_slave isolated on\n\
+         link set {second} type bridge_slave isolated on flood off mcast_flood off bcast_flood off\n"
+    ))
+}
+
 /// The fetched archive, and behind it what is this machine's own.
 fn write_archive(plan: &Plan, path: &Path) -> anyhow::Result<()> {
     let mut archive = Archive::default()
@@ -194,10 +213,11 @@ fn arguments(plan: &Plan, archive: &Path, socket: &Path) -> Vec<String> {
         false => ("pc", "max", "ttyS0"),
     };
     let queues = plan.hardware.queues;
+    let cpus = queues + plan.hardware.spare_cpus;
     let mut words: Vec<String> = [
         "-nodefaults -no-user-config -no-reboot -display none -monitor none -serial stdio",
         &format!(
-            "-machine {kind} -accel tcg,thread=multi -cpu {processor} -m {MEMORY} -smp {queues}"
+            "-machine {kind} -accel tcg,thread=multi -cpu {processor} -m {MEMORY} -smp {queues},maxcpus={cpus}"
         ),
         &format!("-kernel {}/vmlinuz -initrd {}", plan.fetched.display(), archive.display()),
         &format!("-chardev socket,id=lab,path={},server=on,wait=off", socket.display()),

@@ -34,13 +34,16 @@ impl Container {
             true => KEY_FILE.to_owned(),
             false => format!("--{flag}"),
         });
+        let mut variable = INSTALL.lines().skip_while(|it| it.trim() != "- name: HERALD_PIN_DIR");
+        let pin_dir = variable.nth(1).and_then(|line| line.trim().strip_prefix("value: "));
+        let pin_dir = pin_dir.context("the DaemonSet names no directory for pins")?;
         let capabilities = INSTALL.lines().find_map(|line| line.trim().strip_prefix("add: ["));
         let capabilities = capabilities.and_then(|list| list.strip_suffix(']'));
         let mut mounts = INSTALL.lines().skip_while(|line| line.trim() != "volumeMounts:");
         mounts.by_ref().find(|line| line.trim() == "- name: bpf");
         let pins = mounts.next().and_then(|line| line.trim().strip_prefix("mountPath: "));
         Ok(Self {
-            flags: flags.collect(),
+            flags: flags.chain([format!("--pin-dir={pin_dir}")]).collect(),
             capabilities: capabilities
                 .context("the DaemonSet lists no capabilities")?
                 .split(", ")
@@ -61,6 +64,7 @@ mod tests {
         assert!(container.flags.contains(&"--election=raft".to_owned()), "{container:?}");
         assert!(container.flags.contains(&KEY_FILE.to_owned()));
         assert!(container.capabilities.contains(&"NET_ADMIN".to_owned()), "{container:?}");
-        assert!(container.pins.starts_with('/'), "{container:?}");
+        let below_mount = format!("--pin-dir={}/", container.pins);
+        assert!(container.flags.iter().any(|it| it.starts_with(&below_mount)), "{container:?}");
     }
 }

@@ -154,7 +154,10 @@ pub fn run_row(row: &Row, parts: &Parts, say: &mut dyn FnMut(&str)) -> anyhow::R
     let seen = seen::look(&mut stage, say)?;
     match seen.is_good() {
         true => say("all of it held"),
-        false => say(&format!("NOT all of it held\n{}", stage.explanations())),
+        false => {
+            let failures = seen.failures.join("\n");
+            say(&format!("NOT all of it held\n{failures}\n{}", stage.explanations()));
+        }
     }
     Ok(seen)
 }

@@ -21,8 +21,9 @@ pub(super) fn measure(stage: &mut Stage) -> anyhow::Result<BTreeMap<&'static str
     for (number, node) in (1..).zip(NODES) {
         lay(stage, number, node)?;
     }
-    let pins = "$(dirname $(find /sys/fs/bpf -name 'v[0-9]*'))";
-    stage.run(NODES[1], &format!("herald detach --pin-dir {pins}"))?;
+    stage.run(NODES[1], "herald detach")?;
+    // Only a program that stays can slow anything down.
+    stage.run(NODES[0], "find /sys/fs/bpf/herald -type f | grep -q .")?;
     let ways = [
         ("into the node", [[192, 168, 1, 11], [192, 168, 1, 12]]),
         ("through VXLAN to a pod", [[10, 244, 1, 2], [10, 244, 2, 2]]),

@@ -30,6 +30,8 @@ pub struct Hardware {
     pub card: &'static str,
     /// How many queues each card has.
     pub queues: u8,
+    /// Places for CPUs that are empty. The kernel sizes its maps as if they were not.
+    pub spare_cpus: u8,
     /// The speakers' flags for it. Emulated processors are too slow for the timing with which a cluster begins.
     pub timing: &'static [&'static str],
     /// What carries the node's addresses.
@@ -88,6 +90,7 @@ pub enum Kernel {
 const VIRTIO: Hardware = Hardware {
     card: "virtio-net-pci",
     queues: 1,
+    spare_cpus: 0,
     timing: &["--profile=calm"],
     uplink: Uplink::Card,
     profile: Profile::Unconfined,
@@ -96,9 +99,10 @@ const VIRTIO: Hardware = Hardware {
 };
 
 /// All rows.
-pub const ROWS: [Row; 24] = [
+pub const ROWS: [Row; 29] = [
     machine("5.10-virtio", Kernel::Linux5_10, VIRTIO),
     machine("5.10-native", Kernel::Linux5_10, NATIVE),
+    machine("5.10-128-cpus", Kernel::Linux5_10, Hardware { spare_cpus: 127, ..VIRTIO }),
     machine("6.1-virtio", Kernel::Linux6_1, VIRTIO),
     machine("6.1-own-timing", Kernel::Linux6_1, Hardware { timing: &[], ..VIRTIO }),
     machine("6.1-native", Kernel::Linux6_1, NATIVE),
@@ -109,16 +113,12 @@ pub const ROWS: [Row; 24] = [
     machine("6.12-e1000e", Kernel::Linux6_12, Hardware { card: "e1000e", ..VIRTIO }),
     machine("6.12-vmxnet3", Kernel::Linux6_12, Hardware { card: "vmxnet3", ..NATIVE }),
     machine("6.12-bond", Kernel::Linux6_12, BOND),
-    machine(
-        "6.12-bond-alb",
-        Kernel::Linux6_12,
-        Hardware { uplink: Uplink::Bond("balance-alb"), ..VIRTIO },
-    ),
-    machine(
-        "6.12-bond-lacp",
-        Kernel::Linux6_12,
-        Hardware { uplink: Uplink::Bond("802.3ad"), card: "e1000e", ..VIRTIO },
-    ),
+    machine("6.12-bond-alb", Kernel::Linux6_12, bond("balance-alb")),
+    machine("6.12-bond-tlb", Kernel::Linux6_12, bond("balance-tlb")),
+    machine("6.12-bond-rr", Kernel::Linux6_12, bond("balance-rr")),
+    machine("6.12-bond-xor", Kernel::Linux6_12, bond("balance-xor")),
+    machine("6.12-bond-broadcast", Kernel::Linux6_12, bond("broadcast")),
+    machine("6.12-bond-lacp", Kernel::Linux6_12, Hardware { card: "e1000e", ..bond("802.3ad") }),
     machine("6.12-bridge", Kernel::Linux6_12, Hardware { uplink: Uplink::Bridge, ..VIRTIO }),
     machine("6.12-vlan", Kernel::Linux6_12, Hardware { uplink: Uplink::Vlan, ..VIRTIO }),
     machine("6.12-macvlan", Kernel::Linux6_12, Hardware { uplink: Uplink::Macvlan, ..VIRTIO }),
@@ -132,8 +132,12 @@ pub const ROWS: [Row; 24] = [
 ];
 
 const NATIVE: Hardware = Hardware { datapath: "prefer-native", ..VIRTIO };
-const BOND: Hardware = Hardware { uplink: Uplink::Bond("active-backup"), ..VIRTIO };
+const BOND: Hardware = bond("active-backup");
 const CONFINED: Hardware = Hardware { profile: Profile::Pod, ..VIRTIO };
+
+const fn bond(mode: &'static str) -> Hardware {
+    Hardware { uplink: Uplink::Bond(mode), ..VIRTIO }
+}
 
 const fn machine(name: &'static str, kernel: Kernel, hardware: Hardware) -> Row {
     Row { name, kernel, node: Node::Machine(hardware) }
@@ -160,7 +164,11 @@ impl Row {
             Profile::Pod => ", AppArmor",
         };
         let tunnel = if hardware.has_tunnel { ", VXLAN" } else { "" };
-        format!("{card}{queues}{uplink}{tunnel}{profile}")
+        let cpus = match hardware.spare_cpus {
+            0 => String::new(),
+            spare => format!(", {} possible CPUs", spare + hardware.queues),
+        };
+        format!("{card}{queues}{uplink}{tunnel}{profile}{cpus}")
     }
 }
 
@@ -191,6 +199,21 @@ impl fmt::Display for Kernel {
 }
 
 impl Hardware {
+    /// Whether the switch must know that two of its ports lead to one bond.
+    pub fn needs_port_group(&self) -> bool {
+        matches!(self.uplink, Uplink::Bond("balance-rr" | "balance-xor" | "broadcast"))
+    }
+
+    /// How often one answer to a neighbour's question may be heard.
+    pub fn copies_of_an_answer(&self) -> usize {
+        match self.uplink {
+            Uplink::Bond("broadcast") => 2,
+            // The bond sends two of its own (drivers/net/bonding/bond_alb.c, `rlb_update_client`).
+            Uplink::Bond("balance-alb") => 3,
+            _ => 1,
+        }
+    }
+
     /// How many cards there are.
     pub fn cards(&self) -> u8 {
         1 + u8::from(matches!(self.uplink, Uplink::Bond(_))) + u8::from(self.has_tunnel)

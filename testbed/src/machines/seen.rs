@@ -1,5 +1,5 @@
 //! What clients see of a row (edge), and what of it is not as it should be. What the speakers say
-//! about themselves is told beside it and decides nothing.
+//! about their modes is told beside it and decides nothing.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -158,6 +158,9 @@ impl Seen {
             Err(error) => return self.failures.push(format!("{error:#}")),
         };
         for row in status.datapath {
+            if let Some(why) = row.unpinned {
+                self.failures.push(format!("the programs of {node} end with its speaker: {why}"));
+            }
             let claim = Claim { mode: row.mode, reason: row.reason };
             self.claimed.insert(format!("{node} {}", row.interface), claim);
         }
@@ -171,7 +174,9 @@ impl Seen {
                 Ok(answers) => answers.into_iter().map(|mac| node_with(mac)).collect(),
                 Err(_) => vec!["nobody, not even for the holder's own address"],
             };
-            let is_right = answers == [holder];
+            let most = stage.hardware.map_or(1, |hardware| hardware.copies_of_an_answer());
+            let is_right =
+                (1..=most).contains(&answers.len()) && answers.iter().all(|node| *node == holder);
             self.neighbours.add(is_right);
             if !is_right {
                 let who = if answers.is_empty() { "nobody".into() } else { answers.join(" and ") };
