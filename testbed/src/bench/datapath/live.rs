@@ -3,17 +3,18 @@
 //! so the frames go round. (`BPF_F_TEST_XDP_LIVE_FRAMES` would send them too, but some kernels refuse it.)
 //!
 //! All frames are for the Service in the middle of the rules. The rival does what kube-proxy makes
-//! of externalTrafficPolicy Cluster: destination NAT and masquerading.
+//! of externalTrafficPolicy Cluster: destination NAT and masquerading. The kernel's own limit ("plain") is the
+//! same way with frames that name the pod already: no balancer that leaves packets to the node's filters is faster.
 
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use aya::sys::Stats;
 use herald_ebpf::{Mode, Wanted};
 
 use super::harness::{End, Harness};
 use super::hot::Loaded;
-use super::pictures::{CLIENT, OURS, PEER, PORT, Pods, picture, vip4};
+use super::pictures::{CLIENT, OURS, PEER, POD_PORT, PORT, Pods, picture, pod4, vip4};
 use super::rows::{NS, PER_SECOND, Program, Row, median};
 use super::template::Template;
 use super::wire::{Wire, feed};
@@ -65,7 +66,7 @@ pub(super) fn measure(scope: &Scope, rows: &mut Vec<Row>) -> anyhow::Result<()> 
 }
 
 fn cases() -> Vec<Case> {
-    use Program::{Herald, HeraldTc, Iptables, Nft, XdpTx};
+    use Program::{Herald, HeraldTc, Iptables, Nft, Plain, XdpTx};
     let case = |name: &str, programs: &[Program], services, flows, hops| Case {
         name: name.to_owned(),
         programs: programs.to_vec(),
@@ -76,7 +77,7 @@ fn cases() -> Vec<Case> {
     };
     let mut cases = vec![
         case("live_holder", &[XdpTx, Herald, HeraldTc, Nft], 1, FLOWS, 1),
-        case("live_both_hops", &[XdpTx, Herald, HeraldTc, Nft], 1, FLOWS, 2),
+        case("live_both_hops", &[XdpTx, Plain, Herald, HeraldTc, Nft], 1, FLOWS, 2),
         Case {
             is_beside: false,
             ..case("live_both_hops_alone", &[XdpTx, Herald, HeraldTc, Nft], 1, FLOWS, 2)
@@ -149,7 +150,7 @@ impl Rig {
         let mut harness = Harness::load()?;
         let mut loaded = Vec::new();
         match program {
-            Program::XdpTx => {
+            Program::XdpTx | Program::Plain => {
                 wire.holder.inside(|| harness.attach(End::Back, "eth0"))?;
             }
             Program::Herald | Program::HeraldTc => {
@@ -167,7 +168,6 @@ impl Rig {
                 let text = rules::iptables(case.services, ENDPOINTS);
                 wire.holder.inside(|| feed("iptables-legacy-restore", &["-w"], &text))?;
             }
-            Program::Plain => bail!("the kernel alone carries no Service"),
         }
         // What only sends back does so at the first hop.
         let is_whole = case.hops == 2 && program != Program::XdpTx;
@@ -204,8 +204,11 @@ impl Rig {
 
     /// Frames a second that arrived, and the share that did not.
     fn sample(&mut self, case: &Case, count: u32) -> anyhow::Result<(f64, f64)> {
-        let other = (vip4(case.services / 2), PORT).into();
-        let load = Template { macs: (OURS, CLIENT), other, is_request: true }.load(case.flows);
+        let (to, other) = match self.program {
+            Program::Plain => (PEER, (pod4(0), POD_PORT).into()),
+            _ => (OURS, (vip4(case.services / 2), PORT).into()),
+        };
+        let load = Template { macs: (to, CLIENT), other, is_request: true }.load(case.flows);
         if case.flows == 0 {
             self.wire.holder.inside(conntrack::flush)?;
         }
