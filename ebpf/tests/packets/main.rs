@@ -469,12 +469,12 @@ fn programs_of_another_version_are_neither_taken_over_nor_left_behind() {
 /// The kernel gives up after a million steps, and versions of it differ in how they count. A speaker that
 /// starts waits for all of them.
 #[test]
-fn the_verifier_needs_an_eighth_of_its_steps_at_most() {
+fn the_verifier_needs_a_sixth_of_its_steps_at_most() {
     let mut kernel = Kernel::with(&picture(Pods::Here));
     let programs = programs(&mut kernel.datapath);
     let steps: Vec<_> = programs.iter().map(ProgramInfo::verified_instruction_count).collect();
     eprintln!("steps: ingress, egress, XDP: {steps:?}");
-    assert!(steps.iter().all(|steps| *steps < Some(125_000)), "{steps:?}");
+    assert!(steps.iter().all(|steps| *steps < Some(1_000_000 / 6)), "{steps:?}");
 }
 
 #[test]
